@@ -7,6 +7,7 @@ use queen_core::input::{self, duration, number, text, time};
 use queen_core::options::{Mode, QueueOptions};
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
 use queen_core::segment::{EncodeOptions, NewFrame, Segment, encode, frame};
+use queen_core::types::MessageId;
 use queen_core::{id, jsonb, names, payload, request};
 
 /// Reads any bytes as a segment. Reading all frames and reading a single one must give the same result.
@@ -47,7 +48,7 @@ fn read_segment(data: &[u8]) {
 
 /// Reads any bytes as a frame. Encoding and reading it again must restore it.
 pub fn frame(data: &[u8]) {
-    let Ok(read) = frame::read(7, data) else {
+    let Ok(read) = frame::read(MessageId::new(7), data) else {
         return;
     };
     let input = NewFrame {

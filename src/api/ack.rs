@@ -17,7 +17,7 @@ use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;
 use queen_core::names;
 use queen_core::request::{self, AckItem};
-use queen_core::types::{LeaseId, PartitionId};
+use queen_core::types::{LeaseId, Micros, PartitionId};
 
 fn columns<'a>(index: i32, transaction_id: &'a str, result: &AckResult) -> [Value<'a>; 9] {
     [
@@ -51,10 +51,10 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
 }
 
 /// Returns the time until a message is delivered again, in microseconds.
-fn parse_delay(delay: Option<Interval>) -> Result<Option<i64>> {
+fn parse_delay(delay: Option<Interval>) -> Result<Option<Micros>> {
     let now = clock::now();
     match delay.map(|delay| delay.after(now).saturating_since(now)) {
-        Some(..0) => Err(error(ErrorKind::InvalidArgument, "delay must not be negative")),
+        Some(delay) if delay < Micros::ZERO => Err(error(ErrorKind::InvalidArgument, "delay must not be negative")),
         delay => Ok(delay),
     }
 }

@@ -16,6 +16,7 @@ use crate::settings;
 use crate::tables::database::compatible_release;
 use pgrx::pg_sys::Datum;
 use queen_core::defaults::Rule;
+use queen_core::types::Micros;
 
 pub fn maintain(call: &Call, _: NoArguments) -> Result<Datum> {
     let done = round::run_all(&Tables::default(), settings::tenant()?)?;
@@ -38,7 +39,7 @@ arguments! {
 pub fn run_maintenance(call: &Call, args: RunMaintenanceArguments<'_>) -> Result<Datum> {
     call.require_commits("queen.run_maintenance", "Inside a transaction block, call queen.maintain().")?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
-    let end = clock::steady() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + Micros::from_millis(i64::from(max_ms));
     let mut next = std::time::Duration::ZERO;
     procedure::with_commits(|commits| {
         loop {

@@ -14,7 +14,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
-use queen_core::types::Timestamp;
+use queen_core::types::{Micros, Timestamp};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -68,5 +68,5 @@ pub fn due_json(call: &Call, args: DueJsonArguments<'_>) -> Result<Datum> {
 
 /// Returns the milliseconds from now until `time`, rounded up so that the client does not pop too early.
 fn milliseconds_until(time: Timestamp) -> i64 {
-    time.saturating_since(clock::now()).max(0).saturating_add(999) / 1000
+    time.saturating_since(clock::now()).max(Micros::ZERO).millis_rounded_up()
 }

@@ -99,7 +99,7 @@ pub fn wait_job(call: &Call, args: WaitJobArguments<'_>) -> Result<Datum> {
                 return Ok(stage);
             }
             commits.commit();
-            worker::sleep(Duration::from_micros(next_look(now - began).min(end - now) as u64));
+            worker::sleep(Duration::from_micros(next_look(now - began).min(end - now).raw() as u64));
         }
     })?;
     Ok(call.row(&[Value::Text(stage.as_str())]))

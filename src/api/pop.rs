@@ -299,7 +299,7 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
         if let Some(micros) = from.strip_prefix("now - ").and_then(|rest| rest.strip_suffix(" us")?.parse::<u64>().ok())
         {
             return Ok(Start::NewSince(
-                clock::now().saturating_sub(i64::try_from(micros).unwrap_or(i64::MAX)).max(Timestamp::START),
+                clock::now().saturating_sub(std::time::Duration::from_micros(micros).into()).max(Timestamp::START),
             ));
         }
         let (time, warning) = super::times::read_quietly(from, "subscription_from")?;

@@ -9,13 +9,13 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::timestamp::midnight;
 use pgrx::pg_sys::Datum;
-use queen_core::types::Timestamp;
+use queen_core::types::{Micros, Timestamp};
 
 /// Maximum number of time buckets that `queen.rate` returns, so that a mistyped argument cannot fill the disk with
 /// rows.
 const MAX_BUCKETS: usize = 100_000;
 /// Minimum length of a time bucket, in microseconds.
-const MIN_BUCKET: i64 = 1_000_000;
+const MIN_BUCKET: Micros = Micros::from_seconds(1);
 
 arguments! {
     pub struct RateArguments<'a> {

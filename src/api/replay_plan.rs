@@ -11,7 +11,7 @@ use crate::pg::shared::waiters::Waiter;
 use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
 use queen_core::replay::replay_plan::Step;
-use queen_core::types::PlanId;
+use queen_core::types::{Micros, PlanId};
 
 arguments! {
     pub struct PlanArguments {
@@ -68,14 +68,14 @@ pub fn run_replays(call: &Call, args: RunReplaysArguments<'_>) -> Result<Datum> 
     )?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
     let tenant = arguments::tenant_unless_all(args.all_tenants)?;
-    let end = clock::steady() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + Micros::from_millis(i64::from(max_ms));
     let (mut handled, mut running) = (0_i64, true);
     procedure::with_commits(|commits| {
         loop {
             let batch = commits.background_work(|| run_due_plan(tenant));
             handled += i64::from(batch.handled);
             running = batch.wait_ms.is_some();
-            let left_ms = (end - clock::steady() + 999) / 1000;
+            let left_ms = clock::millis_until(end);
             match batch.wait_ms {
                 Some(wait_ms) if left_ms > 0 => {
                     Waiter::new(&[], "").sleep(wait_ms.min(left_ms));

@@ -19,6 +19,7 @@ use crate::tables;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
 use queen_core::request::parse_timers;
+use queen_core::types::Micros;
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -97,7 +98,7 @@ pub fn run_timers(call: &Call, args: RunTimersArguments<'_>) -> Result<Datum> {
     )?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
     let tenant = arguments::tenant_unless_all(args.all_tenants)?;
-    let end = clock::steady() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + Micros::from_millis(i64::from(max_ms));
     let next = procedure::with_commits(|commits| {
         loop {
             let next = commits.background_work(|| due_work::run(tenant));

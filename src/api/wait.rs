@@ -10,7 +10,7 @@ use crate::pg::process::{cancel_timer, clock};
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
-use queen_core::types::{QueueNo, Steady, TenantId};
+use queen_core::types::{Micros, QueueNo, Steady, TenantId};
 use queen_core::{limits, names};
 use std::cell::Cell;
 
@@ -82,7 +82,7 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
 
 /// Returns the time at which a wait ends.
 pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<Steady> {
-    Ok(clock::steady() + i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?) * 1000)
+    Ok(clock::steady() + Micros::from_millis(i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?)))
 }
 
 arguments! {

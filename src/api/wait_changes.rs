@@ -12,7 +12,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
-use queen_core::types::QueueNo;
+use queen_core::types::{Micros, QueueNo};
 
 /// Maximum number of changed queues that one call of `queen.wait_changes` returns.
 const MAX_QUEUES: usize = 1000;
@@ -31,7 +31,7 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
         "Call queen.wait_changes as a statement of its own, outside a transaction block.",
     )?;
     let timeout = arguments::not_negative(args.timeout_ms, "timeout_ms", 30_000)?;
-    let end = clock::steady() + i64::from(timeout) * 1000;
+    let end = clock::steady() + Micros::from_millis(i64::from(timeout));
     let Some(mut position) = args.since.and_then(LogOffset::parse) else {
         return Ok(respond(call, &LogOffset::end(), None));
     };
@@ -42,7 +42,7 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
                 Changes::Queues(qids) if !qids.is_empty() => return commits.with_snapshot(|| queues_as_json(&qids)),
                 Changes::Queues(_) => {}
             }
-            let left_ms = (end - clock::steady() + 999) / 1000;
+            let left_ms = clock::millis_until(end);
             if left_ms > 0 {
                 commits.commit();
                 position.sleep(left_ms);

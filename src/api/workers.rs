@@ -26,7 +26,7 @@ use pgrx::IntoDatum;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::worker_report::{Details, MAX_QUEUES};
 use queen_core::names;
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Micros};
 
 arguments! {
     pub struct ReportArguments<'a> {
@@ -90,10 +90,10 @@ arguments! {
 
 pub fn refuse_job(call: &Call, args: RefuseArguments<'_>) -> Result<Datum> {
     let (tables, now) = (Tables::default(), clock::now());
-    let wait = args.wait.map(|wait| wait.after(now).saturating_since(now).max(0));
+    let wait = args.wait.map(|wait| wait.after(now).saturating_since(now).max(Micros::ZERO));
     let refusal = Refusal { lease: args.lease_id, worker: args.worker, job_type: args.job_type, wait };
     let leased = lease::find_message(&tables, settings::tenant()?, args.lease_id, args.transaction_id)?;
-    let pause = leased.map_or(Some(0), |(rows, offset)| refusal.judge(&rows.consumer(&tables), offset));
+    let pause = leased.map_or(Some(Micros::ZERO), |(rows, offset)| refusal.judge(&rows.consumer(&tables), offset));
     Ok(call.value(pause.map_or(Value::Null, seconds)))
 }
 
@@ -132,8 +132,8 @@ fn key<'a>(worker: &'a str, queue: &'a str, schedule: Option<&'a str>) -> Result
     Ok(Key { tenant: settings::tenant()?, queue, schedule, worker })
 }
 
-fn seconds(micros: i64) -> Value<'static> {
-    (micros as f64 / 1e6).into_datum().map_or(Value::Null, Value::Raw)
+fn seconds(duration: Micros) -> Value<'static> {
+    duration.seconds().into_datum().map_or(Value::Null, Value::Raw)
 }
 
 arguments! {

@@ -25,23 +25,23 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::signs_of_life;
 use queen_core::id;
-use queen_core::types::{LeaseId, Timestamp};
+use queen_core::types::{LeaseId, Micros, Timestamp};
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
 /// process has observed. It never waits: a row that is locked is being written with the new time.
-pub fn notice(seen: Option<i64>) {
+pub fn notice(seen: Option<Micros>) {
     if transaction::old_snapshot() || !lock(Resource::Housekeeping, IfLocked::Skip) {
         return;
     }
     let ((last_lead, last_round), lead, now) = (maintenance_progress::last_clock(), clock::lead(), clock::now());
     // After a restart, only a round that has ended in the future tells.
-    let step = last_lead.map(|last| lead - last).or(seen).or(last_round.map(|end| (now - end).min(0)));
+    let step = last_lead.map(|last| lead - last).or(seen).or(last_round.map(|end| (now - end).min(Micros::ZERO)));
     let step = step.filter(|step| step.abs() >= clock::MIN_STEP);
     if (last_lead.is_some() && step.is_none()) || hold::begin_work().is_err() {
         return;
     }
     let adapt = || -> Result<()> {
-        maintenance_progress::write_clock(lead, now, step.is_some_and(|step| step < 0));
+        maintenance_progress::write_clock(lead, now, step.is_some_and(|step| step < Micros::ZERO));
         step.into_iter().for_each(|step| adapt_to(&Tables::default(), step, now));
         Ok(())
     };
@@ -50,18 +50,18 @@ pub fn notice(seen: Option<i64>) {
     }
 }
 
-fn adapt_to(tables: &Tables, step: i64, now: Timestamp) {
-    report::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
+fn adapt_to(tables: &Tables, step: Micros, now: Timestamp) {
+    report::log!("queen: the clock has made a step of {:+.1} seconds", step.seconds());
     for qid in queue::all_qids(tables) {
         // After a step forward, every group would seem idle.
         activity::forget_queue(tables, qid);
-        if step < 0
+        if step < Micros::ZERO
             && let Ok(Some(queue)) = queue::by_qid(tables, qid)
         {
             follow_back(tables, &queue, step, now);
         }
     }
-    if step < 0 {
+    if step < Micros::ZERO {
         first_poll::date_back(step, now);
         flow_turn::make_due(now);
         job_value::date_back(now);
@@ -74,7 +74,7 @@ fn adapt_to(tables: &Tables, step: i64, now: Timestamp) {
     }
 }
 
-fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: Timestamp) {
+fn follow_back(tables: &Tables, queue: &Queue, step: Micros, now: Timestamp) {
     let groups = subscription::of_queue(tables, queue.qid);
     let mut survey = Survey::of(tables, queue.qid);
     survey.also_visit_written_since(now);
@@ -90,13 +90,13 @@ fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: Timestamp) {
 }
 
 /// Moves the ends of leases and pauses back with the clock.
-fn move_ends(consumer: &Consumer<'_>, step: i64, now: Timestamp) {
+fn move_ends(consumer: &Consumer<'_>, step: Micros, now: Timestamp) {
     let pause_end = |end: Timestamp| end.min((end + step).max(now));
     let lease_end = |lease: LeaseId, end: Timestamp| match id::time_of(lease) {
         // It has begun or was renewed since the step, or is older than the step is long.
         Some(begin) if begin <= now || end < begin => end,
         // It may have been renewed since, so its consumer gets time to do that again.
-        _ => end.min((end + step).max(now + i64::from(consumer.queue.options.lease_time) * 1_000_000)),
+        _ => end.min((end + step).max(now + Micros::from_seconds(i64::from(consumer.queue.options.lease_time)))),
     };
     if let Some(before) = consumer.lock_if_busy(now) {
         let mut after = before.clone();

@@ -17,7 +17,7 @@ use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
 use queen_core::jobs::cron::Cron;
 use queen_core::options::QueueOptions;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{TenantId, Timestamp};
+use queen_core::types::{Micros, TenantId, Timestamp};
 
 /// A schedule that no worker keeps any more ends after this many runs.
 const RUNS: i32 = 2;
@@ -26,7 +26,7 @@ const RUNS: i32 = 2;
 pub struct Kept {
     pub status: Status,
     /// Microseconds until it must call again.
-    pub again_in: i64,
+    pub again_in: Micros,
 }
 
 /// The claim of the calling worker.

@@ -3,7 +3,7 @@
 //! A group's deliveries are numbered. With a limit of 14, the next one is allowed once the 14th before it has left the
 //! window. So only the pops just above that number matter, however high the limit is.
 
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// No window of the length `period` has more than `messages` deliveries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,7 +11,7 @@ pub struct RateLimit {
     /// The number of deliveries; at least 1.
     pub messages: i64,
     /// The length of the window.
-    pub period: i64,
+    pub period: Micros,
 }
 
 /// A pop that has made the deliveries `before + 1..=total`.
@@ -42,7 +42,7 @@ impl RateLimit {
     /// Returns the time from which the refund of a delivery counts. It is rounded down, so that refunds share a few rows, and none
     /// outlasts its pop.
     pub fn time_of_refund(self, popped_at: Timestamp) -> Timestamp {
-        popped_at.rounded_down((self.period / 64).max(1))
+        popped_at.rounded_down((self.period / 64).max(Micros::new(1)))
     }
 
     /// Returns how many of `wanted` deliveries may follow the one with the number `total`. `pops` are those above
@@ -87,17 +87,17 @@ mod tests {
             let (mut pops, mut now) = (Vec::<CountedPop>::new(), 0);
             for (pause, wanted, messages) in steps {
                 now += pause;
-                let limit = RateLimit { messages, period: 100 };
+                let limit = RateLimit { messages, period: Micros::new(100) };
                 let free_at = |time: Timestamp| {
-                    messages - pops.iter().filter(|pop| pop.at > time - 100).map(|pop| pop.total - pop.before).sum::<i64>()
+                    messages - pops.iter().filter(|pop| pop.at > time - Micros::new(100)).map(|pop| pop.total - pop.before).sum::<i64>()
                 };
-                match room(limit, &pops, wanted, now) {
+                match room(limit, &pops, wanted, Timestamp::new(now)) {
                     Ok(free) => {
-                        prop_assert_eq!(free, free_at(now).min(wanted));
+                        prop_assert_eq!(free, free_at(Timestamp::new(now)).min(wanted));
                         let before = pops.last().map_or(0, |pop| pop.total);
-                        pops.push(CountedPop { before, total: before + free, at: now });
+                        pops.push(CountedPop { before, total: before + free, at: Timestamp::new(now) });
                     }
-                    Err(Limited { until }) => prop_assert!(until > now && free_at(until - 1) <= 0 && free_at(until) > 0),
+                    Err(Limited { until }) => prop_assert!(until > Timestamp::new(now) && free_at(until.previous()) <= 0 && free_at(until) > 0),
                 }
             }
         }
@@ -105,8 +105,11 @@ mod tests {
 
     #[test]
     fn clock_that_is_set_back_adds_less_than_a_period() {
-        let (limit, pops) = (RateLimit { messages: 1, period: 100 }, [CountedPop { before: 0, total: 1, at: 1000 }]);
-        assert_eq!(room(limit, &pops, 1, 901), Err(Limited { until: 1100 }));
-        assert_eq!(room(limit, &pops, 1, 900), Ok(1));
+        let (limit, pops) = (
+            RateLimit { messages: 1, period: Micros::new(100) },
+            [CountedPop { before: 0, total: 1, at: Timestamp::new(1000) }],
+        );
+        assert_eq!(room(limit, &pops, 1, Timestamp::new(901)), Err(Limited { until: Timestamp::new(1100) }));
+        assert_eq!(room(limit, &pops, 1, Timestamp::new(900)), Ok(1));
     }
 }

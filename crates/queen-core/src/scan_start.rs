@@ -4,14 +4,14 @@
 //! time. So a scan starts at a bound that the previous one has left. A full scan now and then finds rows that were
 //! written below the bound. Times are in microseconds.
 
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// Minimum time between two full scans.
-const FULL_SCAN_INTERVAL: i64 = 1_000_000;
+const FULL_SCAN_INTERVAL: Micros = Micros::from_seconds(1);
 /// The pause after a full scan is at least this many times its duration, so full scans take at most 5% of the time.
 const PAUSE_FACTOR: i64 = 20;
 /// A scan during which the clock is set forward seems to take long.
-const MAX_PAUSE: i64 = 60_000_000;
+const MAX_PAUSE: Micros = Micros::from_minutes(1);
 
 /// What one scan leaves for the next. The default leads to a full scan.
 #[derive(Clone, Copy, Debug)]
@@ -45,8 +45,7 @@ impl ScanStart {
     /// Ends the scan at `now`. The next one may skip the entries below `from`.
     #[must_use]
     pub fn end(self, from: Timestamp, now: Timestamp) -> ScanStart {
-        let pause =
-            now.saturating_since(self.began_at).saturating_mul(PAUSE_FACTOR).clamp(FULL_SCAN_INTERVAL, MAX_PAUSE);
+        let pause = now.saturating_since(self.began_at).times(PAUSE_FACTOR).clamp(FULL_SCAN_INTERVAL, MAX_PAUSE);
         let full_scan_at = if self.is_full() { now.saturating_add(pause) } else { self.full_scan_at };
         ScanStart { from, full_scan_at, ..self }
     }
@@ -60,29 +59,29 @@ mod tests {
 
     /// A full scan that began at second 100, and has left the bound 7.
     fn after_full_scan(took: i64) -> ScanStart {
-        let scan = ScanStart::default().begin(100 * SECOND);
+        let scan = ScanStart::default().begin(Timestamp::new(100 * SECOND));
         assert!(scan.is_full());
-        scan.end(7, 100 * SECOND + took)
+        scan.end(Timestamp::new(7), Timestamp::new(100 * SECOND + took))
     }
 
     #[test]
     fn scans_start_at_the_bound_until_a_full_one_is_due() {
-        let scan = after_full_scan(0).begin(100 * SECOND + 1);
-        assert_eq!(scan.from, 7);
-        let left = scan.end(9, 100 * SECOND + 2);
-        assert_eq!(left.begin(101 * SECOND - 1).from, 9);
-        assert!(left.begin(101 * SECOND).is_full());
+        let scan = after_full_scan(0).begin(Timestamp::new(100 * SECOND + 1));
+        assert_eq!(scan.from, Timestamp::new(7));
+        let left = scan.end(Timestamp::new(9), Timestamp::new(100 * SECOND + 2));
+        assert_eq!(left.begin(Timestamp::new(101 * SECOND - 1)).from, Timestamp::new(9));
+        assert!(left.begin(Timestamp::new(101 * SECOND)).is_full());
     }
 
     #[test]
     fn slow_full_scan_is_followed_by_twenty_times_its_duration_without_one() {
         let left = after_full_scan(SECOND);
-        assert!(!left.begin(121 * SECOND - 1).is_full());
-        assert!(left.begin(121 * SECOND).is_full());
+        assert!(!left.begin(Timestamp::new(121 * SECOND - 1)).is_full());
+        assert!(left.begin(Timestamp::new(121 * SECOND)).is_full());
     }
 
     #[test]
     fn scan_is_full_after_the_clock_was_set_back() {
-        assert!(after_full_scan(0).begin(99 * SECOND).is_full());
+        assert!(after_full_scan(0).begin(Timestamp::new(99 * SECOND)).is_full());
     }
 }

@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn contains_ended_transactions_only() {
-        let seen = SeenTransactions::new(7, 100, 110, vec![105, 100]);
+        let seen = SeenTransactions::new(Timestamp::new(7), 100, 110, vec![105, 100]);
         for (xid, wanted) in [(3, true), (99, true), (100, false), (101, true), (105, false), (109, true), (110, false)]
         {
             assert_eq!(seen.contains(xid), wanted, "{xid}");
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn ids_may_begin_again_after_the_highest_one() {
-        let seen = SeenTransactions::new(7, u32::MAX - 1, 5, vec![u32::MAX - 1, 4]);
+        let seen = SeenTransactions::new(Timestamp::new(7), u32::MAX - 1, 5, vec![u32::MAX - 1, 4]);
         for (xid, wanted) in
             [(u32::MAX - 2, true), (u32::MAX - 1, false), (u32::MAX, true), (3, true), (4, false), (5, false)]
         {
@@ -96,9 +96,9 @@ mod tests {
     #[test]
     fn only_transactions_that_have_ended_meanwhile_are_looked_for() {
         let old = u32::MAX - 1;
-        let earlier = SeenTransactions::new(7, old, 10, vec![old, 4]);
+        let earlier = SeenTransactions::new(Timestamp::new(7), old, 10, vec![old, 4]);
         for (xmin, running, wanted) in [(old, vec![old, 4], 10), (old, vec![old], 4), (20, vec![], old)] {
-            assert_eq!(SeenTransactions::new(8, xmin, 20, running).first_ended_since(&earlier), wanted);
+            assert_eq!(SeenTransactions::new(Timestamp::new(8), xmin, 20, running).first_ended_since(&earlier), wanted);
         }
     }
 

@@ -6,6 +6,7 @@
 mod bodies;
 
 use queen_core::segment::{EncodeOptions, NewFrame, encode};
+use queen_core::types::MessageId;
 
 /// An xorshift generator.
 struct Random(u64);
@@ -60,7 +61,7 @@ fn segment() {
         let frames: Vec<_> = (0..n)
             .zip(&ids)
             .map(|(id, text)| NewFrame {
-                id: if n == 5 { id * 3 } else { id },
+                id: if n == 5 { MessageId::new(id * 3) } else { MessageId::new(id) },
                 transaction_id: (n != 40).then_some(text),
                 payload: br#"{"amount":100,"currency":"EUR"}"#,
                 ..NewFrame::default()

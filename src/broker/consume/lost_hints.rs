@@ -13,12 +13,12 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, TenantId, Timestamp};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
 /// A hint that is due within this many microseconds is not lost. Pops put a damaged partition off for almost as long.
-const GRACE: i64 = DAMAGED_RETRY_INTERVAL + 1_000_000;
+const GRACE: Micros = DAMAGED_RETRY_INTERVAL.saturating_add(Micros::from_seconds(1));
 
 /// Checks the next partitions of all tenants. If `caller` is a tenant, the warnings name only its queues. The caller
 /// holds the lock of maintenance.

@@ -15,11 +15,11 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::options::Interface;
-use queen_core::types::{LeaseId, Steady, TenantId};
+use queen_core::types::{LeaseId, Micros, Steady, TenantId};
 use std::cell::Cell;
 
 /// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
-const LEASE_END_MARGIN: i64 = 250_000;
+const LEASE_END_MARGIN: Micros = Micros::from_millis(250);
 const DEFAULT_GATHER_MS: i32 = 4;
 /// After a batch of at least this many messages, the default time to gather is halved, because even larger batches
 /// would save little CPU time.
@@ -127,7 +127,7 @@ impl Next {
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
             let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
-            let lease_end = clock::steady() + i64::from(seconds) * 1_000_000;
+            let lease_end = clock::steady() + Micros::from_seconds(i64::from(seconds));
             EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end, messages: delivered }));
         }
         render(&search.found).map(Popped::Messages)

@@ -13,16 +13,16 @@ use crate::pg::shared::waiters::MAX_SLEEP_MS;
 use crate::pg::shared::{consumer_times, hint_times};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint;
-use queen_core::types::{GroupNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Timestamp};
 use std::convert::Infallible;
 
 /// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as
 /// having no consumer, and limits the delay for hints that were written with SQL.
-const LONGEST: i64 = queen_core::delivery::behind::SILENCE / 2;
+const LONGEST: Micros = queen_core::delivery::behind::SILENCE.divided_by(2);
 /// The time between two checks of a group that is not quiet.
-const CHECK_INTERVAL: i64 = MAX_SLEEP_MS * 1000;
+const CHECK_INTERVAL: Micros = Micros::from_millis(MAX_SLEEP_MS);
 /// The end of a wait is a steady time, and each conversion of it differs a little.
-const END_MARGIN: i64 = 100_000;
+const END_MARGIN: Micros = Micros::from_millis(100);
 
 /// A group without a hint that is due before `until`.
 #[derive(Clone, Copy)]
@@ -36,7 +36,7 @@ impl QuietGroup {
     /// Returns `None` unless a consumer that waits until `end` can skip a check.
     pub fn find(tables: &Tables, queue: &Queue, gid: GroupNo, now: Timestamp, end: Timestamp) -> Option<QuietGroup> {
         let longest = match activity::max_lag(queue) {
-            0 => LONGEST,
+            Micros::ZERO => LONGEST,
             lag => lag.min(LONGEST),
         };
         let (horizon, next_check) = (end.min(now + longest), now + CHECK_INTERVAL);
@@ -46,7 +46,7 @@ impl QuietGroup {
             return None;
         }
         let horizon = (end + END_MARGIN).min(now + longest);
-        let mut until = horizon + 1;
+        let mut until = horizon.next();
         let Ok(()) = delivery_hint::each_due(tables, gid, horizon, |first| {
             until = first.hint.due_at;
             Ok::<_, Infallible>(false)

@@ -16,7 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
-use queen_core::types::{QueueNo, Steady, TenantId, Timestamp};
+use queen_core::types::{Micros, QueueNo, Steady, TenantId, Timestamp};
 use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
@@ -222,7 +222,7 @@ impl Wait {
 
     fn sleep_ms(&self, next_timer: Steady, due: Timestamp) -> i64 {
         let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_since(clock::now()));
-        ((micros + 999) / 1000).max(1)
+        micros.millis_rounded_up().max(1)
     }
 
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
@@ -232,7 +232,7 @@ impl Wait {
         let (tables, now) = (Tables::default(), clock::now());
         let end = self.end_by(now);
         // A consumer that leaves before a message is due must know that, to wake another one in its place.
-        let upto = if end > now { now + MAX_SLEEP_MS * 1000 } else { now };
+        let upto = if end > now { now + Micros::from_millis(MAX_SLEEP_MS) } else { now };
         let mut existing = Vec::new();
         let mut unchanged = unchanged.peekable();
         for name in &self.queues {
@@ -272,5 +272,5 @@ fn fire_timers(commits: &Commits, tenant: TenantId) -> Steady {
         return Steady::MAX;
     }
     let next = commits.background_work(|| due_work::run(Some(tenant)));
-    clock::steady() + (next.as_micros() as i64).min(MAX_SLEEP_MS * 1000)
+    clock::steady() + Micros::from(next).min(Micros::from_millis(MAX_SLEEP_MS))
 }

@@ -10,11 +10,12 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::replay_item::{self, Outcome};
 use queen_core::replay::replay_plan::{Plan, is_temporary};
+use queen_core::types::Micros;
 
 const MAX_LETTERS: i32 = 250;
 const MAX_BYTES: usize = 2 << 20;
 /// After this time in microseconds, a batch takes no further dead letter.
-const MAX_TIME: i64 = 20_000;
+const MAX_TIME: Micros = Micros::from_millis(20);
 /// The time does not count for so many, and so many are replayed singly after an error.
 const FEW: usize = 50;
 

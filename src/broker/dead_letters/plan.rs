@@ -11,14 +11,14 @@ use crate::settings;
 use crate::tables::database::hold;
 use crate::tables::dead_letters::{discard_request, planned_repair, replay_item, replay_plan};
 use queen_core::replay::replay_plan::{Plan, State, Step};
-use queen_core::types::{PlanId, TenantId};
+use queen_core::types::{Micros, PlanId, TenantId};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
 /// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
 const LOCKED_RETRY_MS: i64 = 20;
 /// Pause of a plan whose batch did not get a lock in time or has met invalid keys, in microseconds.
-const BLOCKED_PAUSE: i64 = 250_000;
+const BLOCKED_PAUSE: Micros = Micros::from_millis(250);
 
 /// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns
 /// `PlanNotFound` if the replay plan does not exist, or another error if its status does not allow `step`.
@@ -76,7 +76,7 @@ pub fn run_due_plan(tenant: Option<TenantId>) -> Batch {
         })
     });
     // Round up to whole milliseconds, so that the caller does not wake before the next batch is due.
-    let wait_ms = replay_plan::next_at(tenant).map(|at| ((at - clock::now() + 999) / 1000).max(shortest_wait));
+    let wait_ms = replay_plan::next_at(tenant).map(|at| (at - clock::now()).millis_rounded_up().max(shortest_wait));
     Batch { handled, wait_ms }
 }
 

@@ -22,14 +22,14 @@ use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
-use queen_core::types::{FlowId, MessageId, Steady, TenantId};
+use queen_core::types::{FlowId, MessageId, Micros, Steady, TenantId};
 use std::cell::LazyCell;
 use std::time::Duration;
 
 /// Length of a turn, during which no timer fires, in microseconds.
-const TURN: i64 = 25_000;
+const TURN: Micros = Micros::from_millis(25);
 /// The most time that lengthens a pause. A turn takes longer only if the machine stands still.
-const MAX_WASTED: i64 = 500_000;
+const MAX_WASTED: Micros = Micros::from_millis(500);
 /// Number of members that a flow's turn looks at, at most.
 const MAX_MEMBERS: usize = 2000;
 /// And at least, however slow the machine is.
@@ -42,7 +42,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Counts due flows for one turn, in the caller's transaction. Returns when to call again, or `None` without flows.
 pub fn take_turn(tenant: Option<TenantId>) -> Option<Duration> {
     let until_next = || {
-        let wait = Duration::from_micros(flow_turn::next_check(tenant)?.saturating_since(clock::now()).max(0) as u64);
+        let wait = flow_turn::next_check(tenant)?.saturating_since(clock::now()).to_duration();
         Some(wait.min(parking::time_to_next_look()))
     };
     let (wait, reached) = (until_next()?, parking::look());
@@ -73,18 +73,18 @@ fn count_due(tenant: Option<TenantId>, reached: &[(Tid, FlowId)]) -> Result<Dura
     for (choice, until) in [(Choice::LastChanged, began + TURN / 3), (Choice::LongestDue, began + TURN)] {
         while let Some(mut flow) = flow_turn::lock_due(tenant, due_by, choice) {
             let wasted = count_one(&tables, &mut flow, parking, since);
-            in_vain = Some(in_vain.unwrap_or(0) + wasted);
+            in_vain = Some(in_vain.unwrap_or(Micros::ZERO) + wasted);
             since = clock::steady();
             if since >= until {
                 break;
             }
         }
     }
-    Ok(in_vain.map_or(BUSY_INTERVAL, |time| Duration::from_micros(pause_after(time).max(0) as u64)))
+    Ok(in_vain.map_or(BUSY_INTERVAL, |time| pause_after(time).to_duration()))
 }
 
 /// Returns how much of the time since `began` was spent on members that have not ended.
-fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: Steady) -> i64 {
+fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: Steady) -> Micros {
     let has_replays = flow.options.keeps_members && members::await_replays(tables, flow);
     let before = flow.counts.total();
     let looked_at = count_members(tables, flow, began + TURN);
@@ -95,7 +95,7 @@ fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: Stea
     let is_at_end = flow.is_sealed && looked_at == ended && flow.next_member == MessageId::NIL;
     let verdict = if is_at_end { members::judge_end(tables, flow) } else { Verdict::Wait };
     flow.is_stalled = now - flow.changed_at > STALL_TIME && stalls::of_flow(tables, flow.flow_id).is_some();
-    let rest = if flow.next_member == MessageId::NIL { parking.pause(tables, flow, verdict) } else { 0 };
+    let rest = if flow.next_member == MessageId::NIL { parking.pause(tables, flow, verdict) } else { Micros::ZERO };
     let wasted = (clock::steady() - began).min(MAX_WASTED) * (looked_at - ended) / looked_at.max(1);
     flow_turn::write_counts(flow, now + pause_after(wasted).max(rest));
     if verdict == Verdict::GiveUp {

@@ -14,7 +14,7 @@ use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
-use queen_core::types::{FlowId, MessageId, PartitionNo, Steady};
+use queen_core::types::{FlowId, MessageId, Micros, PartitionNo, Steady};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -22,16 +22,16 @@ use std::time::Duration;
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Length of such a look, in microseconds. The next one goes on with the other partitions.
-const LOOK_TIME: i64 = 10_000;
+const LOOK_TIME: Micros = Micros::from_millis(10);
 
 /// Number of flows that a look wakes for one line.
 const MAX_WOKEN: usize = 100;
 
 /// How long the number of open flows holds, in microseconds.
-const COUNT_INTERVAL: i64 = 1_000_000;
+const COUNT_INTERVAL: Micros = Micros::from_seconds(1);
 
 /// Long pauses end at a multiple of this many microseconds, because scattered checks would keep a background worker running.
-const SHARED_CHECK: i64 = 60_000_000;
+const SHARED_CHECK: Micros = Micros::from_minutes(1);
 
 thread_local! {
     /// The time of the next look, and the last line that was visited.
@@ -55,31 +55,25 @@ impl Parking {
     }
 
     /// Returns the pause of a flow whose members were all looked at.
-    pub fn pause(self, tables: &Tables, flow: &Counting, verdict: Verdict) -> i64 {
+    pub fn pause(self, tables: &Tables, flow: &Counting, verdict: Verdict) -> Micros {
         let quiet_for = clock::now() - flow.changed_at;
         let may_park = self.open_flows > FEW_FLOWS && verdict == Verdict::Wait;
-        let (longest, wake_ups) = if may_park { park(tables, flow) } else { (0, WakeUps::Usual) };
+        let (longest, wake_ups) = if may_park { park(tables, flow) } else { (Micros::ZERO, WakeUps::Usual) };
         let pause =
             longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows, wake_ups));
-        if pause >= 2 * SHARED_CHECK {
-            {
-                let now = clock::now();
-                (now + pause).rounded_down(SHARED_CHECK) - now
-            }
-        } else {
-            pause
-        }
+        let now = clock::now();
+        if pause >= SHARED_CHECK * 2 { (now + pause).rounded_down(SHARED_CHECK) - now } else { pause }
     }
 }
 
 /// Returns how long the flow cannot end unless it is woken.
-fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
+fn park(tables: &Tables, flow: &Counting) -> (Micros, WakeUps) {
     let members = watched_job::of_watcher(tables, flow.flow_id, MessageId::NIL..=MessageId::MAX, 2);
     // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
-    let Some((_, first)) = members.first() else { return (i64::MAX, WakeUps::Usual) };
+    let Some((_, first)) = members.first() else { return (Micros::MAX, WakeUps::Usual) };
     // The member's own message has ended, so the flow waits for a replay, which does not wake it.
     if first.outcome.is_some() {
-        return (0, WakeUps::Usual);
+        return (Micros::ZERO, WakeUps::Usual);
     }
     // Only the first member wakes it. But a producer may wait for the counts, and any member's failure stops a flow.
     let others_matter = !flow.is_sealed || (flow.options.stops_on_failure && members.len() > 1);
@@ -92,14 +86,14 @@ fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
                 place.offset,
                 flow.flow_id,
             );
-            return Some((i64::MAX, wake_ups));
+            return Some((Micros::MAX, wake_ups));
         }
         // In an ordered partition, a call for another message can end the pause.
         let wake_ups = if readers.iter().all(Consumer::is_parallel) { wake_ups } else { WakeUps::Usual };
         Some((rest_of_pause(readers, place.offset), wake_ups))
     });
     // A scheduled member wakes it when it is stored or cancelled.
-    stored.unwrap_or((i64::MAX, wake_ups))
+    stored.unwrap_or((Micros::MAX, wake_ups))
 }
 
 fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {
@@ -124,7 +118,7 @@ pub fn look() -> Vec<(Tid, FlowId)> {
             reached.extend(reached_in(&tables, &line));
         }
         NEXT_LOOK.set((
-            if reached.len() < MAX_WOKEN { began + 9 * (clock::steady() - began).min(LOOK_TIME) } else { Steady::MIN },
+            if reached.len() < MAX_WOKEN { began + (clock::steady() - began).min(LOOK_TIME) * 9 } else { Steady::MIN },
             line,
         ));
     }

@@ -9,7 +9,7 @@ use crate::tables::common::newest_row::NewestRowCache;
 use crate::tables::groups::group_activity;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::{GroupNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, QueueNo, Timestamp};
 
 thread_local! {
     /// The activity of each group that [`note_all`] has last seen.
@@ -17,14 +17,14 @@ thread_local! {
 }
 
 /// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
-pub fn max_lag(queue: &Queue) -> i64 {
-    i64::from(queue.options.group_idle_seconds) * 100_000
+pub fn max_lag(queue: &Queue) -> Micros {
+    Micros::from_seconds(queue.options.group_idle_seconds.into()) / 10
 }
 
 /// Records that the group is active now. Returns the stored time, or `None` if the queue keeps idle groups.
 pub fn note(tables: &Tables, queue: &Queue, gid: GroupNo) -> Option<Timestamp> {
     consumer_times::set(gid);
-    if max_lag(queue) == 0 || !transaction::may_write() {
+    if max_lag(queue) == Micros::ZERO || !transaction::may_write() {
         return None;
     }
     let now = clock::now();
@@ -44,7 +44,7 @@ pub fn note_use(tables: &Tables, queue: &Queue, gid: GroupNo) {
 /// Like [`note`] for a pop from many queues, which cannot afford a lookup in each.
 pub fn note_all(tables: &Tables, groups: &[(Queue, Subscription)]) {
     groups.iter().for_each(|(_, group)| consumer_times::set(group.gid));
-    for (queue, Subscription { gid, .. }) in groups.iter().filter(|(queue, _)| max_lag(queue) > 0) {
+    for (queue, Subscription { gid, .. }) in groups.iter().filter(|(queue, _)| max_lag(queue) > Micros::ZERO) {
         if SEEN.with(|seen| seen.get(*gid)).is_none_or(|at| clock::now() - at >= max_lag(queue))
             && let Some(at) = note(tables, queue, *gid)
         {
@@ -55,7 +55,7 @@ pub fn note_all(tables: &Tables, groups: &[(Queue, Subscription)]) {
 
 /// Like [`note`] for a group that may not exist.
 pub fn note_by_name(tables: &Tables, queue: &Queue, name: &str) {
-    if max_lag(queue) > 0
+    if max_lag(queue) > Micros::ZERO
         && let Some(group) = subscription::find(tables, queue.qid, name)
     {
         note(tables, queue, group.gid);

@@ -22,7 +22,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
 use queen_core::defaults::Rule;
-use queen_core::types::{GroupNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Timestamp};
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.
 pub struct Hold<'a> {
@@ -92,7 +92,7 @@ pub fn absent_groups(tables: &Tables, queue: &Queue) -> Vec<(String, Timestamp)>
 /// Returns the time after which a group must have been active, if the queue has `groupIdleSeconds`.
 pub(super) fn idle_limit(queue: &Queue) -> Option<Timestamp> {
     let seconds = i64::from(queue.options.group_idle_seconds);
-    (seconds > 0).then(|| clock::now() - seconds * 1_000_000 - activity::max_lag(queue))
+    (seconds > 0).then(|| clock::now() - Micros::from_seconds(seconds) - activity::max_lag(queue))
 }
 
 /// Returns whether the group holds partitions that it does not read, and only while it is active.

@@ -10,7 +10,7 @@ use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::defaults::Rule;
-use queen_core::types::{QueueNo, TenantId, Timestamp};
+use queen_core::types::{Micros, QueueNo, TenantId, Timestamp};
 use std::collections::{BTreeSet, HashMap};
 
 const SECONDS_PER_DAY: u32 = 86_400;
@@ -45,7 +45,7 @@ impl Lifetime {
 
     /// Returns the time before which marks have expired at the time `now`.
     pub fn limit_at(self, now: Timestamp) -> Timestamp {
-        self.days().map_or(Timestamp::MIN, |days| now - i64::from(days) * i64::from(SECONDS_PER_DAY) * 1_000_000)
+        self.days().map_or(Timestamp::MIN, |days| now - Micros::from_days(days.into()))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dlq_event;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::Timestamp;
+use queen_core::types::{Micros, Timestamp};
 use serde_json::json;
 use std::cell::RefCell;
 
@@ -120,7 +120,7 @@ pub fn pause_failing_groups(tables: &Tables) {
 impl CountedFailure {
     /// Returns the time from which dead letters count, or `None` if the group is already paused or was dropped.
     fn counts_since(&self, tables: &Tables) -> Option<Timestamp> {
-        let window = i64::from(self.queue.options.auto_pause_seconds) * 1_000_000;
+        let window = Micros::from_seconds(self.queue.options.auto_pause_seconds.into());
         Some(subscription::counts_since(tables, self.group.gid)?.max(self.cause.failed_at.saturating_sub(window)))
     }
 

@@ -22,7 +22,7 @@ use crate::tables::storage::overlap::{self, End};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::stored_time;
 use queen_core::defaults::Rule;
-use queen_core::types::{PartitionNo, TenantId, Timestamp};
+use queen_core::types::{Micros, PartitionNo, TenantId, Timestamp};
 
 /// Where a pop wants its group to start, if it creates that.
 #[derive(Clone, Copy)]
@@ -104,10 +104,12 @@ pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Opti
     let now = clock::now();
     let time = |Since { at, precedes_queue }| match precedes_queue {
         // A group reads a partition whole that is younger than its start.
-        true => partition::all(tables, queue.qid).map(|partition| partition.created_at - 1).fold(at, Timestamp::min),
+        true => {
+            partition::all(tables, queue.qid).map(|partition| partition.created_at.previous()).fold(at, Timestamp::min)
+        }
         // The clock was set back, and housekeeping has not moved this time yet.
         false if stored_time::is_ahead(at, now) => {
-            let step = maintenance_progress::last_clock().0.map_or(0, |last| clock::lead() - last);
+            let step = maintenance_progress::last_clock().0.map_or(Micros::ZERO, |last| clock::lead() - last);
             (at + step).min(now - clock::MIN_STEP)
         }
         false => at,

@@ -14,14 +14,14 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::{changed_partition, partition, partition_summary};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
 /// How long a shortcut lasts for each kept partition, in microseconds. The complete passes then cost as much as
 /// [`ALWAYS_TRIED`] visits in every round.
-const SHORTCUT_PER_PARTITION: i64 = 300_000;
-const LONGEST_SHORTCUT: i64 = 3_600_000_000;
+const SHORTCUT_PER_PARTITION: Micros = Micros::from_millis(300);
+const LONGEST_SHORTCUT: Micros = Micros::from_hours(1);
 
 pub enum Candidate<'a> {
     Partition(PartitionNo),
@@ -51,7 +51,7 @@ impl<'a> Iterator for Candidates<'a> {
         let found = match self.pass.stage {
             Stage::Active => self.next_active(),
             Stage::Empty if self.empty_partition == EmptyPartition::Keep => None,
-            Stage::Empty => self.next_idle(Timestamp::MIN + 1),
+            Stage::Empty => self.next_idle(Timestamp::MIN.next()),
             Stage::Old => self.next_idle(self.pass.limits.all().into_iter().flatten().max()?),
             Stage::DatedAhead => self.next_idle(Timestamp::MAX),
             Stage::Pausing(gid) => return self.next_pause(gid),
@@ -76,7 +76,7 @@ impl<'a> Candidates<'a> {
         if has_skipped {
             return self.shortcut.map(|shortcut| Shortcut { limits, ..shortcut });
         }
-        let ends_at = clock::now() + (kept * SHORTCUT_PER_PARTITION).min(LONGEST_SHORTCUT);
+        let ends_at = clock::now() + (SHORTCUT_PER_PARTITION * kept).min(LONGEST_SHORTCUT);
         (kept > ALWAYS_TRIED).then_some(Shortcut { ends_at, limits })
     }
 
@@ -84,7 +84,7 @@ impl<'a> Candidates<'a> {
         let deletes_unsettled = self.pass.limits.age.or(self.pass.limits.evict).is_some();
         match self.pass.stage {
             Stage::Active if self.summarized_upto > PartitionNo::NONE => self.begin(Stage::Empty, Timestamp::MIN),
-            Stage::Empty => self.begin(Stage::Old, Timestamp::MIN + 1),
+            Stage::Empty => self.begin(Stage::Old, Timestamp::MIN.next()),
             Stage::Old => self.begin(Stage::DatedAhead, clock::now() + clock::MIN_STEP),
             Stage::DatedAhead if deletes_unsettled => self.begin(Stage::Pausing(GroupNo::NONE), self.hints_from),
             _ => return None,

@@ -22,11 +22,11 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::{overlap, queue_summary, stored_time};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{PartitionNo, Steady, Timestamp};
+use queen_core::types::{Micros, PartitionNo, Steady, Timestamp};
 use std::cell::{LazyCell, OnceCell};
 
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
-const SHORTEST_TURN: i64 = 25_000;
+const SHORTEST_TURN: Micros = Micros::from_millis(25);
 
 /// Deletes a queue's expired messages, from where `bookmarks` say. Returns `false` if it has to stop at `until`.
 pub fn apply(
@@ -97,7 +97,7 @@ pub fn apply(
 
 fn limits_of(queue: &Queue, now: Timestamp) -> Limits {
     let options = &queue.options;
-    let ago = |seconds: i32| (seconds > 0).then(|| now - i64::from(seconds) * 1_000_000);
+    let ago = |seconds: i32| (seconds > 0).then(|| now - Micros::from_seconds(seconds.into()));
     Limits {
         age: ago(options.retention_seconds).filter(|_| options.retention_enabled),
         completed: ago(options.completed_retention_seconds).filter(|_| options.retention_enabled),

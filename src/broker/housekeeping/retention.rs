@@ -17,7 +17,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::Head;
 use crate::tables::storage::{changed_partition, overlap, segment, transaction_id};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::Steady;
+use queen_core::types::{Micros, Steady};
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
 const BATCH_SEGMENTS: usize = 1000;
@@ -28,7 +28,7 @@ pub struct Removed {
     pub messages: i64,
     pub partitions: i64,
     /// How long deleting them took, and a complete pass over many that are kept, in microseconds.
-    pub took: i64,
+    pub took: Micros,
     /// Whether a partition's turn has ended before all its expired messages were deleted.
     pub has_left_some: bool,
     /// Whether it has stopped, because the disk had no room to record a deletion.

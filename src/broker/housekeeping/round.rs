@@ -35,7 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, TenantId};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Steady, TenantId};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -56,10 +56,6 @@ const QUEUES_PER_TURN: usize = 16;
 const TIDY_INTERVAL: Duration = Duration::from_secs(300);
 /// Time after which a session tries again to run maintenance, if another session is running it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-fn micros(duration: Duration) -> i64 {
-    duration.as_micros() as i64
-}
 
 /// What one transaction of maintenance looks at.
 #[derive(Clone, Copy, PartialEq)]
@@ -108,11 +104,11 @@ pub fn step_of(length: Duration) -> Duration {
     clock_steps::notice(None);
     let mut progress = Progress::read();
     let (began, began_at) = (clock::steady(), clock::now());
-    if progress.due_at > began_at + micros(HEAD_START) {
-        return Duration::from_micros((progress.due_at - began_at) as u64).min(ROUND_INTERVAL);
+    if progress.due_at > began_at + Micros::from(HEAD_START) {
+        return (progress.due_at - began_at).to_duration().min(ROUND_INTERVAL);
     }
-    let until = began + micros(length);
-    let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
+    let until = began + Micros::from(length);
+    let tidies = began_at - progress.tidied_at >= Micros::from(TIDY_INTERVAL);
     // Such a round only records its time, which disturbs no restore.
     let is_idle = !tidies && restored_table::is_untouched();
     let Ok(scope) = (if is_idle { Ok(Scope::NoQueues) } else { Scope::begin() }) else { return hold::RETRY_INTERVAL };
@@ -137,7 +133,7 @@ pub fn step_of(length: Duration) -> Duration {
     let finished = has_passed_all && !std::mem::take(&mut progress.has_left_some);
     if finished {
         let searched = progress.spent - std::mem::take(&mut progress.deleting);
-        progress.due_at = now + (PAUSE_FACTOR * searched).clamp(micros(ROUND_INTERVAL), micros(MAX_PAUSE));
+        progress.due_at = now + (searched * PAUSE_FACTOR).clamp(Micros::from(ROUND_INTERVAL), Micros::from(MAX_PAUSE));
         progress.ended_at = now;
         progress.last_spent = std::mem::take(&mut progress.spent);
     } else if has_passed_all {

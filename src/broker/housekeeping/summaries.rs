@@ -18,14 +18,14 @@ use crate::tables::storage::partition_summary::{self, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
-use queen_core::types::{PartitionNo, QueueNo, Steady, Timestamp};
+use queen_core::types::{Micros, PartitionNo, QueueNo, Steady, Timestamp};
 
 /// A round summarizes a partition this many microseconds after its last append.
-const QUIET_TIME: i64 = 15_000_000;
+const QUIET_TIME: Micros = Micros::from_seconds(15);
 /// A partition with more new messages stays active, because measuring them would hold timers up. Few can be so long.
 const MAX_NEW_MESSAGES: i64 = 20_000;
 /// While the horizon lies ahead, each append writes a row. If it is further ahead than this, the summaries begin anew.
-const MAX_HORIZON_LEAD: i64 = 3_600_000_000;
+const MAX_HORIZON_LEAD: Micros = Micros::from_hours(1);
 /// Number of new partitions that are read at once.
 const PAGE: usize = 64;
 

@@ -11,12 +11,12 @@ use crate::tables::queues::queue::Queue;
 use queen_core::delivery::behind::{SILENCE, Signs};
 use queen_core::options::QueueOptions;
 use queen_core::rate_limit::RateLimit;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
 /// A group counts as limited for this many microseconds longer, so that the reason does not change just before each pop.
-const RATE_LIMIT_SLACK: i64 = 1_000_000;
+const RATE_LIMIT_SLACK: Micros = Micros::from_seconds(1);
 
 /// What waits for a group in all partitions.
 #[derive(Default, PartialEq)]
@@ -55,7 +55,7 @@ impl Backlog {
         } else if (1..=progress.processing).contains(&options.concurrency_limits().partition.into()) {
             self.in_full_partitions += due.messages;
         }
-        let delay = i64::from(options.hold_seconds()) * 1_000_000;
+        let delay = Micros::from_seconds(options.hold_seconds().into());
         let new_since = due.first.and_then(|offset| stored.stored_at(tables, offset)).map(|time| time + delay);
         self.due_since = [self.due_since, due.again_since, new_since].into_iter().flatten().min();
         if self.pids.len() <= MAX_SEARCHED {
@@ -73,7 +73,7 @@ impl Backlog {
         let signs = Signs {
             is_paused: group.paused,
             due: self.due,
-            due_for: self.due_since.map_or(0, |since| now - since),
+            due_for: self.due_since.map_or(Micros::ZERO, |since| now - since),
             resting: self.resting,
             behind_pause: self.behind_pause,
             is_at_rate_limit: group

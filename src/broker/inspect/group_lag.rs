@@ -9,14 +9,20 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::{PartitionId, PartitionNo, Timestamp};
+use queen_core::types::{Micros, PartitionId, PartitionNo, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 
 /// The bucket boundaries of the histogram [`GroupLag::distribution`], in microseconds: a second, 10 seconds, a minute,
 /// 10 minutes and an hour.
-const LIMITS: [i64; 5] = [1_000_000, 10_000_000, 60_000_000, 600_000_000, 3_600_000_000];
+const LIMITS: [Micros; 5] = [
+    Micros::from_seconds(1),
+    Micros::from_seconds(10),
+    Micros::from_minutes(1),
+    Micros::from_minutes(10),
+    Micros::from_hours(1),
+];
 /// The buckets of the partitions with lag.
 const LAG_BANDS: RangeInclusive<usize> = 1..=LIMITS.len() + 1;
 

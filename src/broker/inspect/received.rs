@@ -12,7 +12,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
 use std::rc::Rc;
 
 /// Neighbouring messages with the same state.
@@ -60,7 +60,7 @@ impl Span {
 /// that a cancel has listed until then, so their delivery looks like that of a release with a delay.
 fn waits_for_queue(consumer: &Consumer<'_>, delivery: &Delivery) -> bool {
     let Consumer { tables, queue, .. } = *consumer;
-    let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
+    let delay = Micros::from_seconds(queue.options.delayed_processing.into());
     let is_held =
         |stored_at| delivery.due_at <= stored_at + delay || delivery.due_at == delivery_hints::due_at(queue, stored_at);
     delivery.tid.is_some()

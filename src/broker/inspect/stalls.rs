@@ -17,14 +17,14 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
-use queen_core::types::{FlowId, MessageId, PartitionNo, Timestamp};
+use queen_core::types::{FlowId, MessageId, Micros, PartitionNo, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
 const MAX_SEARCHED: usize = 200;
 
 /// Housekeeping watches a group from this many microseconds on.
-const SUSPECT_TIME: i64 = STALL_TIME / 6;
+const SUSPECT_TIME: Micros = STALL_TIME.divided_by(6);
 
 pub struct Stall {
     pub queue: String,

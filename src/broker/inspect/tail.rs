@@ -9,13 +9,13 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{PartitionId, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{Micros, PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
 /// client that polls for newly committed messages gets none that were appended over 24 hours before its previous poll,
 /// because their XIDs could look recent after a wraparound. XIDs do not wrap around within 24 hours.
-const MAX_TRANSACTION_TIME: i64 = 24 * 3600 * 1_000_000;
+const MAX_TRANSACTION_TIME: Micros = Micros::from_days(1);
 
 /// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {

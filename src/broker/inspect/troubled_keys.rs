@@ -13,7 +13,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::QueueOptions;
 use queen_core::priority;
-use queen_core::types::{PartitionNo, Timestamp};
+use queen_core::types::{Micros, PartitionNo, Timestamp};
 use std::cmp::Reverse;
 
 /// Number of punctual keys that are searched for a completed message, those with the newest messages first.
@@ -101,7 +101,7 @@ impl TroubledKeys {
             }
             return self.blocked.add(stored.pid, progress.pending, since);
         }
-        let delay = i64::from(options.hold_seconds()) * 1_000_000;
+        let delay = Micros::from_seconds(options.hold_seconds().into());
         let new_since = due.first.and_then(|offset| stored.stored_at(tables, offset)).map(|time| time + delay);
         let due_since = new_since.into_iter().chain(due.again_since).min();
         // A key stands at its first message, also while that runs or rests.

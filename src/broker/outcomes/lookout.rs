@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::{self, Stored};
 use queen_core::jobs::lifecycle::Stage;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, Micros, TenantId};
 use std::collections::HashMap;
 
 /// Looks at many messages of one queue, within a short time.
@@ -33,12 +33,12 @@ pub(super) fn places(stored: &Stored) -> Result<HashMap<MessageId, Place>> {
 }
 
 /// Returns the microseconds until the last of the groups may get a message again that it has given back.
-pub fn rest_of_pause(readers: &[Consumer<'_>], offset: i64) -> i64 {
+pub fn rest_of_pause(readers: &[Consumer<'_>], offset: i64) -> Micros {
     let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(offset) {
         State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_since(clock::now()),
-        _ => 0,
+        _ => Micros::ZERO,
     };
-    readers.iter().map(rest).max().unwrap_or(0)
+    readers.iter().map(rest).max().unwrap_or(Micros::ZERO)
 }
 
 impl<'a> Lookout<'a> {

@@ -16,7 +16,7 @@ use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::MessageId;
+use queen_core::types::{MessageId, Micros};
 use std::collections::BTreeSet;
 
 /// Number of rows that are in memory at once.
@@ -65,7 +65,7 @@ impl<'a> Lookout<'a> {
         let rest = self.visit(job.message_id, job.group.as_deref(), |_, place, readers, _| {
             Ok(rest_of_pause(readers, place.offset))
         });
-        matches!(rest, Ok(Some(1..)))
+        matches!(rest, Ok(Some(rest)) if rest > Micros::ZERO)
     }
 }
 

@@ -36,11 +36,11 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::{GroupNo, LeaseId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, PartitionNo, TenantId, Timestamp};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
-pub const RECHECK: i64 = 1_000_000;
+pub const RECHECK: Micros = Micros::from_seconds(1);
 
 /// A consumer group in one partition.
 #[derive(Clone, Copy)]

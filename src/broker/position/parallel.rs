@@ -19,10 +19,10 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
-const IN_USE_RECHECK: i64 = 50_000;
+const IN_USE_RECHECK: Micros = Micros::from_millis(50);
 
 /// A position that no other session can move as long as this value lives.
 pub struct HeldReceived<'a> {

@@ -24,16 +24,16 @@ use crate::tables::produce::timer::Timer;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::jobs::cron::{self, Cron};
-use queen_core::types::{MessageId, TenantId, Timestamp};
+use queen_core::types::{MessageId, Micros, TenantId, Timestamp};
 use queen_core::{headers, id, names};
 use serde_json::json;
 
-const SECOND: i64 = 1_000_000;
+const SECOND: Micros = Micros::from_seconds(1);
 /// How long an ended schedule remembers its last run. A last run that is further ahead than this was made by a wrong
 /// clock, and is forgotten.
-const MEMORY: i64 = 86_400 * SECOND;
+const MEMORY: Micros = Micros::from_days(1);
 /// Pause before the next attempt of a schedule that cannot compute its next time.
-const BROKEN_PAUSE: i64 = 10 * SECOND;
+const BROKEN_PAUSE: Micros = Micros::from_seconds(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Status {

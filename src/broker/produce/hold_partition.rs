@@ -10,7 +10,7 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::produce::timer;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::{PartitionNo, Steady};
+use queen_core::types::{Micros, PartitionNo, Steady};
 use std::cell::Cell;
 
 /// What to do while another transaction has the partition.
@@ -106,7 +106,7 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
 }
 
 /// Time for which a backend expects other pushes after it has found a partition locked, in microseconds.
-const CONTENDED_FOR: i64 = 100_000;
+const CONTENDED_FOR: Micros = Micros::from_millis(100);
 
 /// Returns whether this backend has lately found another partition locked. Pushes then meet too rarely in each partition
 /// to share appends, and had better not wait for each other's flushes.
@@ -115,5 +115,5 @@ fn expects_others(pid: PartitionNo, lock: Lock) -> bool {
         static LAST_MEETING: Cell<Option<(PartitionNo, Steady)>> = const { Cell::new(None) };
     }
     let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::steady()))) } else { LAST_MEETING.get() };
-    last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::steady() - at)))
+    last.is_some_and(|(other, at)| other != pid && (Micros::ZERO..CONTENDED_FOR).contains(&(clock::steady() - at)))
 }

@@ -17,7 +17,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
-use queen_core::types::{MessageId, PartitionId, TenantId};
+use queen_core::types::{MessageId, Micros, PartitionId, TenantId};
 use queen_core::{deadline, limits, names};
 use std::collections::HashSet;
 
@@ -44,9 +44,9 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     };
     if let Some(queue) = &queue {
         encryption::sealer(&queue.name, &queue.options)?;
-        let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
+        let window = Micros::from_seconds(queue.options.dedup_window_seconds.into());
         if let Some(transaction_id) = push.transaction_id.as_deref()
-            && (window > 0 || push.unique_until.is_some())
+            && (window > Micros::ZERO || push.unique_until.is_some())
             && let Some(partition) = partition::find(tables, queue.qid, &push.partition)
             && let Some(original) = match push.unique_until {
                 Some(until) => unique::original(tables, queue, &partition, transaction_id, until, Caller::Push)?,

@@ -33,7 +33,7 @@ use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{MessageId, TenantId, Timestamp};
+use queen_core::types::{MessageId, Micros, TenantId, Timestamp};
 use queen_core::{id, names};
 use std::cell::Cell;
 use std::time::Duration;
@@ -51,13 +51,13 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The later
 /// a scheduled message is, the longer queen waits after failing to append it: a message that is 5 seconds late is
 /// retried after 5 seconds. After a mere lock timeout, the pause is the shortest.
-const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
+const RETRY_PAUSE: (Micros, Micros) = (Micros::from_seconds(1), Micros::from_seconds(10));
 
 /// How far ahead SQL can schedule a message unless `queen.timer_horizon_days` is set: ten years.
 const SQL_HORIZON_DAYS: i32 = 3653;
 
 /// Each search reads the timers of this many past microseconds again, because their transactions may have been open.
-const SEARCH_OVERLAP: i64 = 1_000_000;
+const SEARCH_OVERLAP: Micros = Micros::from_seconds(1);
 
 thread_local! {
     /// Where the next search for due timers starts. Only a full one finds a timer that was committed long overdue.
@@ -115,12 +115,14 @@ pub fn schedule(
     let (new, due_at) = (checked.row(push, key), checked.due_at());
     let seconds =
         queue.as_ref().map_or_else(|| QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
-    let window = i64::from(seconds) * 1_000_000;
+    let window = Micros::from_seconds(seconds.into());
     let duplicate = |message_id| {
         transaction::note_confirmation();
         Ok(Scheduled { message_id, deliver_at: due_at, replaced: false, duplicate: true })
     };
-    if let (None, Some(transaction_id), 1..) = (key, new.transaction_id, window) {
+    if let (None, Some(transaction_id)) = (key, new.transaction_id)
+        && window > Micros::ZERO
+    {
         // Look at the timers first, so that one that fires meanwhile is found in its partition.
         // An old snapshot may show a timer that is cancelled, and reading it could fail a serializable transaction.
         let repeated = if transaction::old_snapshot() { None } else { timer::find_repeated(&new, window) };
@@ -151,8 +153,8 @@ pub fn schedule(
     Ok(Scheduled { message_id: new.message_id, deliver_at: due_at, replaced, duplicate: false })
 }
 
-fn check_horizon(delay: i64, interface: Interface) -> Result<()> {
-    let is_within = |days: i32| delay <= i64::from(days) * 86_400_000_000;
+fn check_horizon(delay: Micros, interface: Interface) -> Result<()> {
+    let is_within = |days: i32| delay <= Micros::from_days(days.into());
     let mut days = settings::timer_horizon_days();
     if !is_within(days) && interface == Interface::Sql && !settings::is_timer_horizon_chosen() {
         days = SQL_HORIZON_DAYS;
@@ -385,7 +387,7 @@ pub fn fire(tenant: Option<TenantId>) -> Duration {
         next = next.min(search.full_scan_at);
     }
     let longest = if due.is_empty() { MAX_INTERVAL } else { RETRY_INTERVAL };
-    Duration::from_micros((next - now) as u64).min(longest)
+    (next - now).to_duration().min(longest)
 }
 
 /// Appends the messages of `timers`, which must be sorted by target partition, to their queues. If the batch of timers
@@ -401,7 +403,7 @@ fn store_or_postpone(timers: &[Timer]) {
         return;
     }
     let now = clock::now();
-    let late_by = if problem == timer::LOCKED { 0 } else { now - first[0].deliver_at };
+    let late_by = if problem == timer::LOCKED { Micros::ZERO } else { now - first[0].deliver_at };
     let pause = late_by.clamp(RETRY_PAUSE.0, RETRY_PAUSE.1);
     timer::postpone_locked(timers, now + pause, &names::clean_error_text(&problem));
 }

@@ -23,7 +23,7 @@ use crate::tables::storage::{stored_time, transaction_id};
 use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Micros, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 
@@ -85,7 +85,7 @@ impl Writer<'_> {
             before = overlap::end(tables, pid);
         }
         let now = clock::now();
-        let created_at = now.max(before.tail.written_at.map_or(Timestamp::MIN, |at| at + 1));
+        let created_at = now.max(before.tail.written_at.map_or(Timestamp::MIN, |at| at.next()));
         let stored_at = if stored_time::is_ahead(created_at, now) { now } else { created_at };
         let (fresh, repetitions) = self.deduplicate(of_partition, before.tail, stored_at, results)?;
         let end = (!fresh.is_empty()).then(|| self.write(&fresh, before, created_at, results)).transpose()?;
@@ -176,9 +176,9 @@ impl Writer<'_> {
         results: &mut [Option<Pushed>],
     ) -> Result<Deduplicated> {
         let Writer { tables, pushes, queue, partition, phase, .. } = *self;
-        let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
+        let window = Micros::from_seconds(queue.options.dedup_window_seconds.into());
 
-        let own = if window > 0 { None } else { first_offset(partition.pid, before.offset + 1) };
+        let own = if window > Micros::ZERO { None } else { first_offset(partition.pid, before.offset + 1) };
         let mut fresh: Vec<usize> = Vec::with_capacity(of_partition.len());
         let mut first_with: HashMap<&str, usize> = HashMap::default();
         let mut repetitions: Vec<(usize, usize)> = Vec::new();
@@ -202,7 +202,7 @@ impl Writer<'_> {
                     _ if let Some(until) = pushes[i].unique_until => {
                         unique::original_at_append(tables, queue, partition, &pushes[i], until, phase)?
                     }
-                    _ if window > 0 => {
+                    _ if window > Micros::ZERO => {
                         as_original(find_message::duplicate(tables, partition.pid, wanted, stored_at - window)?)
                     }
                     Some(first) => as_original(

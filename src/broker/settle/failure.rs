@@ -19,7 +19,7 @@ use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
 use queen_core::options::WorkerRetries;
-use queen_core::types::{DeadLetterId, Timestamp};
+use queen_core::types::{DeadLetterId, Micros, Timestamp};
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -33,7 +33,7 @@ pub struct Ack<'a> {
     pub error: Option<&'a str>,
     pub reason: Option<&'a str>,
     /// Pause before the message is delivered again, in microseconds, or `None` if the queue's options decide.
-    pub delay: Option<i64>,
+    pub delay: Option<Micros>,
     pub job: Option<&'a str>,
     pub traceback: Option<&'a str>,
     pub own_retries: Option<&'a WorkerRetries>,
@@ -44,10 +44,10 @@ pub struct Ack<'a> {
 
 impl Ack<'_> {
     /// Returns what remains of `delay`. Messages that are given back together become due together, so a batch stays whole.
-    pub fn delay_from(&self, now: Timestamp) -> Option<i64> {
+    pub fn delay_from(&self, now: Timestamp) -> Option<Micros> {
         let began_at =
             self.received_at.filter(|_| matches!(self.status, Status::Retry | Status::FreeRetry | Status::Release));
-        self.delay.map(|delay| delay - began_at.map_or(0, |at| (now - at).min(delay).max(0)))
+        self.delay.map(|delay| delay - began_at.map_or(Micros::ZERO, |at| (now - at).min(delay).max(Micros::ZERO)))
     }
 
     /// Returns `None` for another status than `retry`.
@@ -77,7 +77,7 @@ pub fn status(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
 pub fn policy(
     consumer: &Consumer<'_>,
     failing_since: Option<Timestamp>,
-    delay: Option<i64>,
+    delay: Option<Micros>,
     now: Timestamp,
 ) -> FailurePolicy {
     let options = &consumer.queue.options;
@@ -109,7 +109,7 @@ pub fn counting() -> Counting {
 /// number of failures if the consumer has just reported one.
 pub fn pause_end(
     consumer: &Consumer<'_>,
-    delay: Option<i64>,
+    delay: Option<Micros>,
     failures: Option<i32>,
     now: Timestamp,
 ) -> Option<Timestamp> {
@@ -120,7 +120,7 @@ pub fn pause_end(
     // The first 32 bits of such an id are random.
     let random = || f64::from(uuid::Uuid::new_v4().as_fields().0) / f64::from(u32::MAX);
     let pause = timing.delay(failures, if timing.jitter > 0.0 { random() } else { 0.5 });
-    (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
+    (pause > 0).then(|| now + Micros::from_millis(pause.min(MAX_PAUSE)))
 }
 
 /// Counts a failure after which the message at `offset` is retried, and keeps what the consumer has said about it.

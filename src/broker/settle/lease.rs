@@ -18,7 +18,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, pid: PartitionNo, lease: LeaseId) -> Option<Subscription> {
@@ -203,7 +203,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32
         let extended = with_cursor(tables, tenant, leases[n], (gid, pid), |consumer, before| {
             let mut cursor = before.clone();
             let lease = cursor.lease.as_mut()?;
-            lease.expires_at = lease.expires_at.max(clock::now() + i64::from(seconds) * 1_000_000);
+            lease.expires_at = lease.expires_at.max(clock::now() + Micros::from_seconds(i64::from(seconds)));
             let extended =
                 Renewed { pid, first: before.leased_after() + 1, last: lease.batch_end, expires_at: lease.expires_at };
             if cursor.lease != before.lease {
@@ -214,7 +214,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32
         renewed[n].extend(extended.flatten());
     }
     // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after the groups' cursors.
-    let end = clock::now() + i64::from(seconds) * 1_000_000;
+    let end = clock::now() + Micros::from_seconds(i64::from(seconds));
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
         let of_parallel = parallel::renew_lease(tables, tenant, lease, end)?;
         renewed.extend(of_parallel.into_iter().map(|delivery| {

@@ -19,7 +19,7 @@ use queen_core::delivery::ack::{
     AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
     UNRESOLVABLE, first_failure, settle,
 };
-use queen_core::types::{DeadLetterId, LeaseId, Timestamp};
+use queen_core::types::{DeadLetterId, LeaseId, Micros, Timestamp};
 use std::cell::LazyCell;
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
@@ -67,7 +67,7 @@ pub(super) fn complete_lease(consumer: &Consumer<'_>, cursor: &Cursor) -> i64 {
     let now = clock::now();
     let policy = failure::policy(consumer, None, None, now);
     // The lease was live when the caller locked the cursor.
-    let settlement = settle(&cursor.as_ack_state(), Some(lease.id), lease.expires_at - 1, &[item], &policy);
+    let settlement = settle(&cursor.as_ack_state(), Some(lease.id), lease.expires_at.previous(), &[item], &policy);
     store_cursor(consumer, cursor, &settlement, &Report::default(), None, now);
     lease.batch_end - cursor.leased_after()
 }
@@ -102,7 +102,7 @@ fn subscribers_of(consumer: &Consumer<'_>) -> Subscribers {
 struct Report<'a> {
     /// Usually one, but a call may name a message several times.
     acks: Vec<Ack<'a>>,
-    delay: Option<i64>,
+    delay: Option<Micros>,
     /// The first error text of the whole call, for a dead letter that has none of its own.
     any_error: Option<&'a str>,
 }

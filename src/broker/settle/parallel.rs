@@ -23,14 +23,14 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
-use queen_core::types::{LeaseId, QueueNo, TenantId, Timestamp};
+use queen_core::types::{LeaseId, Micros, QueueNo, TenantId, Timestamp};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// PostgreSQL cannot prune a transaction's own row versions, so each renewal passes all earlier ones. After this many in
 /// quick succession, a renewal adds [`RENEWAL_SLACK`] microseconds, during which the next ones write nothing.
 const MAX_EXACT_RENEWALS: usize = 100;
-const RENEWAL_SLACK: i64 = 1_000_000;
+const RENEWAL_SLACK: Micros = Micros::from_seconds(1);
 
 /// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
 pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {

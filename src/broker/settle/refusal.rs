@@ -10,7 +10,7 @@ use crate::tables::settle::refused_job;
 use crate::tables::workers::worker_report;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
-use queen_core::types::{LeaseId, TenantId};
+use queen_core::types::{LeaseId, Micros, TenantId};
 
 /// Returns whether a worker other than the asking one can run a job of this type.
 pub fn has_handler(
@@ -32,12 +32,12 @@ pub struct Refusal<'a> {
     pub worker: Option<&'a str>,
     /// `None` if only the arguments do not fit.
     pub job_type: Option<&'a str>,
-    pub wait: Option<i64>,
+    pub wait: Option<Micros>,
 }
 
 impl Refusal<'_> {
     /// Returns the pause of a leased job, or `None` if it becomes a dead letter.
-    pub fn judge(&self, consumer: &Consumer<'_>, offset: i64) -> Option<i64> {
+    pub fn judge(&self, consumer: &Consumer<'_>, offset: i64) -> Option<Micros> {
         let Consumer { tables, queue, group, .. } = *consumer;
         let noted = refused_job::add(tables, consumer.ids(), offset, self.lease);
         if !noted.is_repeated

@@ -23,7 +23,7 @@ use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::QueueOptions;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, Micros, TenantId};
 use serde_json::json;
 
 /// The outcome of [`run_now`]. Of several groups, the greatest counts.
@@ -126,8 +126,8 @@ pub(super) fn would_be_duplicate(
     let found = queue::find(tables, tenant, queue)?;
     let seconds =
         found.as_ref().map_or(QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
-    let (now, window) = (clock::now(), i64::from(seconds) * 1_000_000);
-    let Some(key) = timer::dedup_key(tenant, queue, message_id, now + window).filter(|_| window > 0) else {
+    let (now, window) = (clock::now(), Micros::from_seconds(seconds.into()));
+    let Some(key) = timer::dedup_key(tenant, queue, message_id, now + window).filter(|_| window > Micros::ZERO) else {
         return Ok(false);
     };
     let partition = found.and_then(|queue| partition::find(tables, queue.qid, &key.partition));

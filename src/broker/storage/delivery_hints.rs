@@ -35,17 +35,17 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Due, DueHint, Hint};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
-pub const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
+pub const DAMAGED_RETRY_INTERVAL: Micros = Micros::from_minutes(1);
 /// Age, in microseconds, at which a pop replaces the delivery hint that pointed it to a partition instead of reusing
 /// it. An old delivery hint slows pops down, because their index scans start at the oldest hint and read all later
 /// deleted hints that await VACUUM.
-const MAX_HINT_AGE: i64 = 1_000_000;
+const MAX_HINT_AGE: Micros = Micros::from_seconds(1);
 /// Maximum number of leased partitions that a pop skips without writing to a table. After skipping `MAX_SKIPPED` leased
 /// partitions, a pop hides each further one from later pops until its lease ends.
 pub const MAX_SKIPPED: usize = 8;
@@ -54,7 +54,7 @@ pub const MAX_SKIPPED: usize = 8;
 /// delay, messages are due now even if `created_at` is in the future because the clock was set back.
 pub fn due_at(queue: &Queue, created_at: Timestamp) -> Timestamp {
     let delay = i64::from(queue.options.hold_seconds());
-    if delay > 0 { created_at + delay * 1_000_000 } else { created_at.min(clock::now()) }
+    if delay > 0 { created_at + Micros::from_seconds(delay) } else { created_at.min(clock::now()) }
 }
 
 #[derive(Clone, Copy)]
@@ -164,7 +164,7 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     let hint = &due.hint;
     // Even if the clock was set back, make the partition's new delivery hint due only after the time range that this
     // pop scans, so that this pop does not visit the partition twice.
-    let now = clock::now().max(due.visited_until + 1);
+    let now = clock::now().max(due.visited_until.next());
     // Check that the delivery hint that pointed to the partition still exists, because another pop may have replaced or
     // deleted it before this pop locked the group's cursor.
     let stays = (!due.others_wait || has_more == Some(false) || keeps_turn(tables, cursor, due))
@@ -282,9 +282,9 @@ pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: Timestamp) -> 
 }
 
 /// Leases that end within the same interval, in microseconds, share one hint at its end.
-const SHARED_HINT_INTERVAL: i64 = 100_000;
+const SHARED_HINT_INTERVAL: Micros = Micros::from_millis(100);
 /// Retries share hints in the same way if their pause is longer than this, so that the interval hardly adds to it.
-const LONG_PAUSE: i64 = 50 * SHARED_HINT_INTERVAL;
+const LONG_PAUSE: Micros = SHARED_HINT_INTERVAL.times(50);
 
 /// Stores a delivery of a parallel partition, with a hint for the end of its lease or pause.
 pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) -> Delivery {
@@ -338,7 +338,7 @@ fn add_shared(consumer: &Consumer<'_>, time: Timestamp) {
 
 /// Maximum time, in microseconds, for which pops stay with a partition that is consumed in parallel before other
 /// partitions get a turn.
-const TURN: i64 = 100_000;
+const TURN: Micros = Micros::from_millis(100);
 
 /// Puts a partition last in line for pops if it has been in line for longer than [`TURN`].
 pub fn end_turn(tables: &Tables, gid: GroupNo, hint: &Hint) {
@@ -384,7 +384,8 @@ pub fn may_pile_up(consumer: &Consumer<'_>) -> bool {
 
 /// Deletes the due hints behind a followed one, after the caller has leased their ordered partition.
 pub fn remove_repeated(tables: &Tables, gid: GroupNo, due: &DueHint) {
-    for (hint, is_changing) in delivery_hint::between(tables, gid, (due.hint.due_at + 1, due.visited_until), None, 256)
+    for (hint, is_changing) in
+        delivery_hint::between(tables, gid, (due.hint.due_at.next(), due.visited_until), None, 256)
     {
         if hint.target == due.hint.target && !is_changing {
             delivery_hint::delete(tables, &hint);

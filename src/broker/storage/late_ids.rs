@@ -10,17 +10,17 @@ use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Micros, PartitionNo, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
 /// lookup table `transaction_id` lists the messages that a search by timestamp cannot find: those stored more than 10
 /// ms after their id was generated, and those whose producer chose their transaction id.
-pub const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
+pub const MAX_DELAY_TO_FIND_BY_TIME: Micros = Micros::from_millis(10);
 
 /// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
 fn is_found_by_time(message_id: MessageId, created_at: Timestamp) -> bool {
-    id::time_of(message_id).is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - t)))
+    id::time_of(message_id).is_some_and(|t| (Micros::ZERO..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - t)))
 }
 
 /// The ids of a block differ only in this many low bits. Stored rows depend on it.

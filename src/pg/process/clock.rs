@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys;
-use queen_core::types::{Steady, Timestamp};
+use queen_core::types::{Micros, Steady, Timestamp};
 
 /// Returns the current time, not the start of the transaction.
 pub fn now() -> Timestamp {
@@ -18,15 +18,15 @@ pub fn steady() -> Steady {
 }
 
 /// The smallest change of [`lead`] that counts as a step of the clock.
-pub const MIN_STEP: i64 = 1_000_000;
+pub const MIN_STEP: Micros = Micros::from_seconds(1);
 
 /// Returns how far [`now`] is ahead of [`steady`]. That changes only if the clock is set, or the machine is suspended.
-pub fn lead() -> i64 {
+pub fn lead() -> Micros {
     loop {
         let (before, now) = (steady(), now());
         // The process may have been stopped between the readings.
         if steady() - before < MIN_STEP / 100 {
-            return now.raw() - before.raw();
+            return Micros::new(now.raw() - before.raw());
         }
     }
 }
@@ -37,9 +37,9 @@ pub fn timestamp_of(time: Steady) -> Timestamp {
 }
 
 /// Returns how far the clock has been set forward, or back if negative, since this process last asked.
-pub fn step_since_last_call() -> Option<i64> {
+pub fn step_since_last_call() -> Option<Micros> {
     thread_local! {
-            static LAST_LEAD: std::cell::Cell<Option<i64>> = const { std::cell::Cell::new(None) };
+            static LAST_LEAD: std::cell::Cell<Option<Micros>> = const { std::cell::Cell::new(None) };
     }
     let lead = lead();
     LAST_LEAD.replace(Some(lead)).map(|last| lead - last).filter(|step| step.abs() >= MIN_STEP)
@@ -49,6 +49,11 @@ pub fn step_since_last_call() -> Option<i64> {
 pub fn transaction_start() -> Timestamp {
     // SAFETY: the function only reads a global variable of this process.
     Timestamp::new(unsafe { pg_sys::GetCurrentTransactionStartTimestamp() })
+}
+
+/// Rounds up, and is not positive once the time has come.
+pub fn millis_until(time: Steady) -> i64 {
+    (time - steady()).millis_rounded_up()
 }
 
 /// Returns whether there is a deadline, and it has passed.

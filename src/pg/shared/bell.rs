@@ -9,7 +9,7 @@ use crate::pg::process::latch::{self, backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{clock, interrupts, lock_timeout};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::atomic_time::AtomicSteady;
-use queen_core::types::{PartitionNo, Steady};
+use queen_core::types::{Micros, PartitionNo, Steady};
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Bell {
 impl Counts {
     fn may_be_prepared(&self) -> bool {
         let at = self.prepared_at.load(SeqCst);
-        at != Steady::START && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
+        at != Steady::START && (Micros::ZERO..Micros::from_millis(AFTER_PREPARE_MS)).contains(&(clock::steady() - at))
     }
 }
 
@@ -144,13 +144,13 @@ impl Wait {
         Self { began: clock::steady() }
     }
 
-    pub fn micros(&self) -> i64 {
+    pub fn micros(&self) -> Micros {
         clock::steady() - self.began
     }
 
     /// Returns what is left of `lock_timeout`, if the session has one.
     pub fn left_ms(&self) -> Option<i64> {
-        lock_timeout::of_session_ms().map(|limit| limit - self.micros() / 1000)
+        lock_timeout::of_session_ms().map(|limit| limit - self.micros().whole_millis())
     }
 
     /// Repeats `attempt` after each ring. Returns `None` if the caller must [queue](Self::queue) instead. That includes an
@@ -181,7 +181,8 @@ impl Wait {
             if rings != last_ring.0 {
                 last_ring = (rings, now);
             }
-            let patience = (silence_ms - (now - last_ring.1) / 1000).min(MAX_WAIT_MS - (now - began) / 1000);
+            let patience =
+                (silence_ms - (now - last_ring.1).whole_millis()).min(MAX_WAIT_MS - (now - began).whole_millis());
             let sleep_ms = patience.min(self.left_ms().unwrap_or(i64::MAX)).min(SILENCE_MS);
             if sleep_ms <= 0 || tries > MAX_LOST_RACES || latch::is_interrupted() {
                 break None;

@@ -3,17 +3,16 @@
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::atomic_time::AtomicSteady;
-use queen_core::types::{PartitionNo, Timestamp};
+use queen_core::types::{Micros, PartitionNo, Timestamp};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
-const SECOND: i64 = 1_000_000;
 /// A streak of waits ends with a gap of this length.
-const MAX_GAP: i64 = 5 * SECOND;
+const MAX_GAP: Micros = Micros::from_seconds(5);
 /// It is reported once it is so long, has so many waits, and on average one commit has waited all the time.
-const MIN_LENGTH: i64 = 10 * SECOND;
+const MIN_LENGTH: Micros = Micros::from_seconds(10);
 const MIN_WAITS: i64 = 100;
 /// The report stays so long after the last wait, unless another streak begins.
-const SHOWN_FOR: i64 = 60 * SECOND;
+const SHOWN_FOR: Micros = Micros::from_minutes(1);
 
 #[derive(Default)]
 pub(in crate::pg) struct Streak {
@@ -32,17 +31,17 @@ impl Streak {
         self.database.load(Relaxed) == database::current().to_u32()
     }
 
-    fn length(&self) -> i64 {
+    fn length(&self) -> Micros {
         self.last_at.load(Relaxed) - self.first_at.load(Relaxed)
     }
 
     fn is_dense(&self) -> bool {
-        self.waited.load(Relaxed) >= self.length()
+        self.waited.load(Relaxed) >= self.length().raw()
     }
 }
 
 /// Records a wait that has just ended. Of the partitions that share a slot, the first keeps it while its streak lasts.
-pub fn note(pid: PartitionNo, micros: i64) {
+pub fn note(pid: PartitionNo, micros: Micros) {
     let (Some(streak), now) = (STREAKS.by_hash(area::hash(pid)), clock::steady()) else { return };
     if now - streak.last_at.load(Relaxed) > MAX_GAP || (streak.length() >= MIN_LENGTH && !streak.is_dense()) {
         streak.database.store(database::current().to_u32(), Relaxed);
@@ -55,7 +54,9 @@ pub fn note(pid: PartitionNo, micros: i64) {
         streak.last_at.store(now, Relaxed);
         streak.waits.fetch_add(1, Relaxed);
         // Old waits must not keep a streak dense for long.
-        streak.waited.store((streak.waited.load(Relaxed) + micros).min(streak.length() + SHOWN_FOR), Relaxed);
+        streak
+            .waited
+            .store((streak.waited.load(Relaxed) + micros.raw()).min((streak.length() + SHOWN_FOR).raw()), Relaxed);
     }
 }
 

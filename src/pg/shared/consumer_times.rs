@@ -3,14 +3,14 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::{GroupNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Timestamp};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The groups that share a hash. Each entry has 32 bits of seconds since 2000, then 32 bits of the group's key. A new
 /// group replaces the oldest entry.
 type Bucket = [AtomicU64; 4];
 
-const SECOND: i64 = 1_000_000;
+const SECOND: Micros = Micros::from_seconds(1);
 
 pub(in crate::pg) static BUCKETS: Shared<Bucket> = Shared::new(c"queen consumers", || 4096);
 

@@ -3,11 +3,11 @@
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::atomic_time::AtomicSteady;
-use queen_core::types::QueueNo;
+use queen_core::types::{Micros, QueueNo};
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// Microseconds. Workers and timers try again much sooner.
-const SHOWN_FOR: i64 = 300_000_000;
+const SHOWN_FOR: Micros = Micros::from_minutes(5);
 
 #[derive(Default)]
 pub(in crate::pg) struct Refusal {

@@ -6,11 +6,11 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
-use crate::pg::process::{database, interrupts};
+use crate::pg::process::{clock, database, interrupts};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::atomic_time::{AtomicSteady, AtomicTimestamp};
 use pgrx::pg_sys;
-use queen_core::types::{QueueNo, Steady, Timestamp};
+use queen_core::types::{Micros, QueueNo, Steady, Timestamp};
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -90,8 +90,9 @@ fn woken_at(consumers: u64) -> &'static AtomicSteady {
 
 /// Returns the flags with which a commit of so many messages wakes a consumer.
 fn note_wake_up(consumers: u64, messages: usize) -> u64 {
-    let now = crate::pg::process::clock::steady();
-    let is_stream = (0..STREAM_GAP_MS * 1000).contains(&(now - woken_at(consumers).swap(now, SeqCst)));
+    let now = clock::steady();
+    let is_stream =
+        (Micros::ZERO..Micros::from_millis(STREAM_GAP_MS)).contains(&(now - woken_at(consumers).swap(now, SeqCst)));
     if is_stream && messages == 1 { WOKEN | COLLECTS } else { WOKEN }
 }
 
@@ -231,9 +232,9 @@ impl Waiter {
     pub fn sleep(&self, timeout_ms: i64) -> bool {
         let longest = if self.is_registered { MAX_SLEEP_MS } else { UNREGISTERED_SLEEP_MS };
         let timeout = timeout_ms.clamp(0, longest);
-        let end = crate::pg::process::clock::steady() + timeout * 1000;
+        let end = clock::steady() + Micros::from_millis(timeout);
         loop {
-            let left = (end - crate::pg::process::clock::steady() + 999) / 1000;
+            let left = clock::millis_until(end);
             if left <= 0 {
                 return false;
             }
@@ -275,15 +276,15 @@ impl Waiter {
     pub fn is_spare(&self) -> bool {
         let is_idle = |entry: &Entry| entry.consumers.load(SeqCst) == self.consumers && entry.has_checked.load(SeqCst);
         self.is_registered
-            && (0..HEAD_START_MS * 1000)
-                .contains(&(crate::pg::process::clock::steady() - woken_at(self.consumers).load(SeqCst)))
+            && (Micros::ZERO..Micros::from_millis(HEAD_START_MS))
+                .contains(&(clock::steady() - woken_at(self.consumers).load(SeqCst)))
             && ENTRIES.all().iter().any(is_idle)
     }
 
     /// Sleeps before the first check, while this consumer [is spare](Self::is_spare) and nobody wakes it.
     pub fn stand_back(&self, end: Steady) {
-        let (end, mut pause_ms) = (end.min(crate::pg::process::clock::steady() + MAX_SLEEP_MS * 1000), HEAD_START_MS);
-        while crate::pg::process::clock::steady() + pause_ms * 1000 <= end && self.is_spare() {
+        let (end, mut pause_ms) = (end.min(clock::steady() + Micros::from_millis(MAX_SLEEP_MS)), HEAD_START_MS);
+        while clock::steady() + Micros::from_millis(pause_ms) <= end && self.is_spare() {
             wait_latch(pause_ms);
             interrupts::check();
             if ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS != 0 {
@@ -324,9 +325,9 @@ impl Waiter {
     /// Lets messages accumulate for `ms` milliseconds, and keeps commits from waking the group's other consumers.
     fn gather(self, ms: i64) {
         self.set_flags(GATHERS);
-        let end = crate::pg::process::clock::steady() + ms * 1000;
+        let end = clock::steady() + Micros::from_millis(ms);
         loop {
-            let left = (end - crate::pg::process::clock::steady() + 999) / 1000;
+            let left = clock::millis_until(end);
             if left <= 0 {
                 // Clear the flag that says that this consumer is about to pop, because dropping the `Waiter` would
                 // otherwise wake another consumer to pop in its place.
@@ -361,7 +362,7 @@ impl Drop for Waiter {
 /// the caller waits for its batch to grow, new messages wake no other consumer of its group. The caller must pop after
 /// the sleep, and call [`wake_consumer`] if messages remain.
 pub fn gather(qid: QueueNo, group: &str, ms: i64, end: Steady) {
-    Waiter::new(&[qid], group).gather(ms.min((end - crate::pg::process::clock::steady()) / 1000));
+    Waiter::new(&[qid], group).gather(ms.min((end - clock::steady()).whole_millis()));
 }
 
 /// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
@@ -376,8 +377,8 @@ pub fn another_gathers(qid: QueueNo, group: &str) -> bool {
 /// queue.
 pub fn sleep_while_another_gathers(qid: QueueNo, group: &str, end: Steady) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
-    while crate::pg::process::clock::steady() < end && another_gathers(qid, group) {
-        waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - crate::pg::process::clock::steady() + 999) / 1000));
+    while clock::steady() < end && another_gathers(qid, group) {
+        waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min(clock::millis_until(end)));
         if waiter.was_woken_by_consumer() {
             return true;
         }

@@ -8,7 +8,7 @@ use crate::pg::process::{clock, database};
 use crate::pg::shared::area::Shared;
 use crate::pg::shared::atomic_time::AtomicTimestamp;
 use pgrx::pg_sys::Oid;
-use queen_core::types::Timestamp;
+use queen_core::types::{Micros, Timestamp};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
@@ -94,8 +94,8 @@ fn entry(database: Oid) -> Option<&'static Entry> {
     })
 }
 
-fn micros(wait: Duration) -> i64 {
-    i64::try_from(wait.as_micros()).unwrap_or(i64::MAX / 2)
+fn micros(wait: Duration) -> Micros {
+    Micros::from(wait).min(Micros::MAX / 2)
 }
 
 /// Records that this process is the launcher of background workers, so that [`bring_forward`] can wake it.
@@ -233,7 +233,9 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
     };
     let mut all: Vec<_> = ENTRIES.all().iter().map(place).filter(|place| place.2 != 0).collect();
     all.sort_unstable();
-    all.into_iter().map(|(at, _, database)| (Oid::from(database), Duration::from_micros((at - now) as u64))).collect()
+    all.into_iter()
+        .map(|(at, _, database)| (Oid::from(database), Duration::from_micros((at - now).raw() as u64)))
+        .collect()
 }
 
 /// After a commit, makes sure that a background worker starts in time for the work that the transaction has scheduled.

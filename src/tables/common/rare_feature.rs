@@ -3,13 +3,13 @@
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::{queue_generation, queues_changed, queues_changed_at_once};
 use crate::pg::values::datum::Bigint;
-use queen_core::types::Steady;
+use queen_core::types::{Micros, Steady};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 const MAX_KEYS: usize = 20_000;
 /// In microseconds. A restore and logical replication write rows without [`announce`].
-const MAX_AGE: i64 = 1_000_000;
+const MAX_AGE: Micros = Micros::from_seconds(1);
 
 /// By key: the [`queue_generation`] and the time from before the lookup, and its result.
 #[derive(Default)]

@@ -3,12 +3,12 @@
 use crate::pg::process::clock;
 use foldhash::HashMap;
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
 use std::cell::RefCell;
 
 /// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
 /// see it. Only a full scan is sure to find an older one.
-pub const MAX_WRITE_DELAY: i64 = 100_000;
+pub const MAX_WRITE_DELAY: Micros = Micros::from_millis(100);
 /// Number of ranges at which a backend forgets all of them.
 pub const MAX_REMEMBERED: usize = 10_000;
 

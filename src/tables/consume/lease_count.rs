@@ -12,12 +12,12 @@ use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::unix_time;
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
 /// How long a lease may grow under a limit, in microseconds. Each count reads the leases of this past time again.
-const MAX_GROWTH: i64 = 1_000_000;
+const MAX_GROWTH: Micros = Micros::from_seconds(1);
 /// Remembered leases are read again in one scan if at most this many microseconds lie between them. Longer gaps are
 /// skipped, because dead rows fill them while an old snapshot blocks VACUUM.
 const MAX_GAP: u64 = 10_000;

@@ -14,9 +14,9 @@ use crate::tables::database::hold;
 use crate::tables::dead_letters::dead_letter_filter::Filter;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use queen_core::delivery::retry::EXHAUSTED;
-use queen_core::types::{KindHash, TenantId, Timestamp};
+use queen_core::types::{KindHash, Micros, TenantId, Timestamp};
 
-const MINUTE: i64 = 60_000_000;
+const MINUTE: Micros = Micros::from_minutes(1);
 /// Approximate number of surplus rows in the table `dlq_tally` at which a query of the dead letter counts compacts it.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 

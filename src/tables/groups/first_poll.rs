@@ -9,7 +9,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::queues::queue::Queue;
 use queen_core::rights;
-use queen_core::types::{QueueNo, TenantId, Timestamp};
+use queen_core::types::{Micros, QueueNo, TenantId, Timestamp};
 
 const NAMESPACE: Column<Option<&str>> = Column::at(3);
 const TASK: Column<Option<&str>> = Column::at(4);
@@ -104,12 +104,12 @@ pub fn remove_orphans() {
 }
 
 /// Moves the times of first pops and waits back with the clock, by the negative `step`.
-pub fn date_back(step: i64, now: Timestamp) {
+pub fn date_back(step: Micros, now: Timestamp) {
     for table in ["first_poll", "first_wait"] {
         let statement = format!(
             "UPDATE queen.{table} SET at = least(at + $1 * interval '1 us', $2) \
               WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.{table} WHERE at > $2 FOR UPDATE SKIP LOCKED))"
         );
-        spi::execute("following the clock", &statement, &[step.into(), spi::time(now)]);
+        spi::execute("following the clock", &statement, &[spi::int8(step), spi::time(now)]);
     }
 }

@@ -7,16 +7,16 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
-use queen_core::types::{TenantId, Timestamp};
+use queen_core::types::{Micros, TenantId, Timestamp};
 use std::collections::BTreeMap;
 
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
 const AT: Column<Timestamp> = Column::at(3);
 
 /// How far the last recorded wait may lag behind, in microseconds.
-const MAX_LAG: i64 = 3_600_000_000;
+const MAX_LAG: Micros = Micros::from_hours(1);
 /// After this time without a wait, a group is not expected any more. `queen.status` has the same number.
-const ABANDONED_AFTER: i64 = 24 * MAX_LAG;
+const ABANDONED_AFTER: Micros = MAX_LAG.times(24);
 
 /// Returns the group's rows, oldest first. Consumers that begin to wait at the same time may each insert one.
 fn of_group(

@@ -7,14 +7,14 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Steady, Timestamp};
 use std::cell::RefCell;
 use std::rc::Rc;
 
 const MAX_QUEUES: usize = 1000;
 const MAX_POSITIONS: usize = 1000;
 /// In microseconds. A restore and logical replication write rows without counting them.
-const MAX_AGE: i64 = 1_000_000;
+const MAX_AGE: Micros = Micros::from_seconds(1);
 
 pub struct Groups {
     pub all: Vec<Subscription>,

@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -66,13 +66,13 @@ pub struct Progress {
     pub summarized: (QueueNo, PartitionNo),
     pub due_at: Timestamp,
     /// Time that maintenance has spent so far on its current round through all queues.
-    pub spent: i64,
+    pub spent: Micros,
     /// The part of `spent` that expired rows have caused.
-    pub deleting: i64,
+    pub deleting: Micros,
     /// Whether the round must go through all queues again, because a partition still has expired messages.
     pub has_left_some: bool,
     /// Time that maintenance spent on its previous round through all queues.
-    pub last_spent: i64,
+    pub last_spent: Micros,
     pub ended_at: Timestamp,
     /// Time at which maintenance last deleted outdated rows, such as those of dropped consumer groups and partitions.
     pub tidied_at: Timestamp,
@@ -98,11 +98,11 @@ impl Progress {
                 qid: read_int8(&row[1])?.unwrap_or_default(),
                 bookmarks,
                 due_at: read_time(&row[3])?.unwrap_or_default(),
-                spent: row[4].value()?.unwrap_or_default(),
-                last_spent: row[5].value()?.unwrap_or_default(),
+                spent: spi::read_int8(&row[4])?.unwrap_or_default(),
+                last_spent: spi::read_int8(&row[5])?.unwrap_or_default(),
                 ended_at: read_time(&row[6])?.unwrap_or_default(),
                 tidied_at: read_time(&row[7])?.unwrap_or_default(),
-                deleting: row[8].value()?.unwrap_or_default(),
+                deleting: spi::read_int8(&row[8])?.unwrap_or_default(),
                 has_left_some: row[9].value()?.unwrap_or_default(),
                 tidied_parts: row[10].value()?.unwrap_or_default(),
                 held_so_far: list(11)?,
@@ -128,11 +128,11 @@ impl Progress {
             spi::int8(self.qid),
             spi::int8(self.bookmarks.pass.after.pid),
             spi::time(self.due_at),
-            self.spent.into(),
-            self.last_spent.into(),
+            spi::int8(self.spent),
+            spi::int8(self.last_spent),
             spi::time(self.ended_at),
             spi::time(self.tidied_at),
-            self.deleting.into(),
+            spi::int8(self.deleting),
             self.has_left_some.into(),
             self.tidied_parts.into(),
             serde_json::json!(self.held_so_far).to_string().into(),
@@ -183,19 +183,19 @@ impl HintCheck {
 }
 
 /// Returns the last [lead](crate::pg::process::clock::lead) of the running server's clock, and the end of the last round.
-pub fn last_clock() -> (Option<i64>, Option<Timestamp>) {
+pub fn last_clock() -> (Option<Micros>, Option<Timestamp>) {
     let statement = "SELECT CASE server_started_at WHEN pg_postmaster_start_time() THEN clock_lead END, ended_at \
                      FROM queen.maintenance_progress";
     let mut rows =
-        spi::query("reading the last clock", statement, &[], |row| Ok((row[1].value()?, read_time(&row[2])?)));
+        spi::query("reading the last clock", statement, &[], |row| Ok((spi::read_int8(&row[1])?, read_time(&row[2])?)));
     rows.pop().unwrap_or_default()
 }
 
 /// After a step back, the next round is due at once.
-pub fn write_clock(lead: i64, now: Timestamp, was_set_back: bool) {
+pub fn write_clock(lead: Micros, now: Timestamp, was_set_back: bool) {
     let statement = "UPDATE queen.maintenance_progress SET clock_lead = $1, server_started_at = pg_postmaster_start_time(), \
         due_at = CASE WHEN $3 THEN least(due_at, $2) ELSE due_at END, \
         ended_at = CASE WHEN ended_at > $2 THEN $2 ELSE ended_at END, \
         tidied_at = CASE WHEN tidied_at > $2 THEN $2 ELSE tidied_at END";
-    spi::execute("recording the clock", statement, &[lead.into(), spi::time(now), was_set_back.into()]);
+    spi::execute("recording the clock", statement, &[spi::int8(lead), spi::time(now), was_set_back.into()]);
 }

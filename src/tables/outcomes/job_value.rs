@@ -56,7 +56,7 @@ pub fn put(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, kin
     if kind == Kind::Progress
         && let Some(newest) = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow).backward()
     {
-        at = at.max(newest.get(AT) + 1);
+        at = at.max(newest.get(AT).next());
         table.delete_unless_locked(newest.tid);
     }
     let mut row = vec![

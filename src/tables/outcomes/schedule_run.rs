@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::tables::produce::cron::Key;
-use queen_core::types::{MessageId, TenantId, Timestamp};
+use queen_core::types::{MessageId, Micros, TenantId, Timestamp};
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND name = $3";
 
@@ -69,8 +69,8 @@ fn deleting(condition: &str) -> String {
 }
 
 /// Moves the runs that are dated ahead back with the clock, so that later runs count as newer.
-pub fn date_back(step: i64, now: Timestamp) {
+pub fn date_back(step: Micros, now: Timestamp) {
     let statement = "UPDATE queen.schedule_run SET run_at = least($2, run_at + $1 * interval '1 microsecond') \
         WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.schedule_run WHERE run_at > $2 FOR UPDATE SKIP LOCKED))";
-    spi::execute("dating the runs of schedules", statement, &[step.into(), spi::time(now)]);
+    spi::execute("dating the runs of schedules", statement, &[spi::int8(step), spi::time(now)]);
 }

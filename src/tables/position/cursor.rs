@@ -136,7 +136,7 @@ impl Cursor {
     /// created or renewed never counts as expired, because no other consumer can lock the group's cursor meanwhile.
     pub fn lease_clock(&self, now: Timestamp) -> Timestamp {
         match &self.lease {
-            Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
+            Some(lease) if self.is_own_lease() => now.min(lease.expires_at.previous()),
             _ => now,
         }
     }

@@ -6,7 +6,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
-use queen_core::types::{MessageId, TenantId, Timestamp};
+use queen_core::types::{MessageId, Micros, TenantId, Timestamp};
 
 const MESSAGE_ID: Column<MessageId> = Column::at(0);
 const LEADS_TO: Column<MessageId> = Column::at(1);
@@ -21,10 +21,10 @@ const BY_SERIES: usize = 1;
 const BY_CHECK: usize = 2;
 
 /// The least time between two checks of a duplicate's id, in microseconds.
-pub const CHECK_INTERVAL: i64 = 3_600_000_000;
+pub const CHECK_INTERVAL: Micros = Micros::from_hours(1);
 
 /// A timer can be replaced for ever, so its former ids end this many microseconds after their time.
-const REPLACED_KEPT_FOR: i64 = 7 * 86_400_000_000;
+const REPLACED_KEPT_FOR: Micros = Micros::from_days(7);
 
 pub struct Alias {
     pub message_id: MessageId,

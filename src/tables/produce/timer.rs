@@ -15,7 +15,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{MessageId, TenantId, Timestamp, TraceId};
+use queen_core::types::{MessageId, Micros, TenantId, Timestamp, TraceId};
 
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
@@ -236,7 +236,7 @@ pub fn insert_all(timers: &[NewTimer<'_>]) {
 
 /// Returns the id of the earliest timer without a key that has the destination and the transaction id of `like`,
 /// and is stored less than `window` microseconds before it.
-pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<MessageId> {
+pub fn find_repeated(like: &NewTimer<'_>, window: Micros) -> Option<MessageId> {
     thread_local! {
         static FIND: Prepared = const { Prepared::new(STATEMENT) };
     }
@@ -248,7 +248,7 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<MessageId> {
           ORDER BY deliver_at LIMIT 1";
     let due_at = like.deliver_at.max(like.now);
     // An overdue timer is stored now at the earliest, however old it is.
-    let from = if due_at - window < like.now { Timestamp::MIN } else { due_at - window + 1 };
+    let from = if due_at - window < like.now { Timestamp::MIN } else { (due_at - window).next() };
     let values = [
         uuid(like.tenant).into(),
         like.queue.into(),

@@ -19,7 +19,7 @@ use foldhash::HashMap;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
-use queen_core::types::{QueueNo, TenantId, Timestamp};
+use queen_core::types::{Micros, QueueNo, TenantId, Timestamp};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -40,7 +40,7 @@ pub struct Queue {
 }
 
 /// Maximum age of a cached result that [`find_recent`] returns, in microseconds.
-const MAX_AGE: i64 = 1_000_000;
+const MAX_AGE: Micros = Micros::from_seconds(1);
 
 type Parsed = (Rc<QueueOptions>, Rc<Setup>);
 
@@ -93,7 +93,7 @@ pub fn find_recent(tables: &Tables, tenant: TenantId, name: &str) -> Result<Opti
     let (now, generation) = (clock::now(), queue_generation());
     let known = LAST_LOOKUP.with_borrow(|last| {
         let last = last.as_ref().filter(|last| last.tenant == tenant && last.name == name)?;
-        let fits = last.generation == generation && (0..MAX_AGE).contains(&(now - last.read_at));
+        let fits = last.generation == generation && (Micros::ZERO..MAX_AGE).contains(&(now - last.read_at));
         fits.then(|| last.queue.clone())
     });
     if let Some(queue) = known {

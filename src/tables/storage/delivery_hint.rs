@@ -11,7 +11,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, Timestamp};
+use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Steady, Timestamp};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
@@ -20,12 +20,12 @@ const DUE_AT: Column<Timestamp> = Column::at(1);
 const PID: Column<PartitionNo> = Column::at(2);
 
 /// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
-const SLOW_SCAN: i64 = 500;
+const SLOW_SCAN: Micros = Micros::new(500);
 /// Approximate duration of an index lookup for one consumer group, in microseconds.
-const LOOKUP_TIME: i64 = 5;
+const LOOKUP_TIME: Micros = Micros::new(5);
 /// How many microseconds ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
 /// slow.
-const SHORT_RANGE: i64 = 1_000_000;
+const SHORT_RANGE: Micros = Micros::from_seconds(1);
 
 /// From when on pops follow a hint.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -343,8 +343,8 @@ pub fn next_group(tables: &Tables, gid: GroupNo, candidates: usize) -> GroupNo {
     let found =
         table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(GroupNo::MAX, |row| row.get(GID));
     let took = clock::steady() - begun;
-    let is_slow = took > SLOW_SCAN.max(candidates as i64 * LOOKUP_TIME);
-    let pause = if is_slow && was_slow { took * 20 } else { 0 };
+    let is_slow = took > SLOW_SCAN.max(LOOKUP_TIME * candidates as i64);
+    let pause = if is_slow && was_slow { took * 20 } else { Micros::ZERO };
     NEXT_GROUP.set((begun + pause, is_slow));
     found
 }

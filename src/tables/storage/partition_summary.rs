@@ -8,7 +8,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
-use queen_core::types::{PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{Micros, PartitionNo, QueueNo, Timestamp};
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
 const PID: Column<PartitionNo> = Column::at(1);
@@ -162,7 +162,7 @@ pub fn spanning(
     };
     let mut pids = Vec::new();
     for bits in std::iter::successors(next_bits(&0), next_bits) {
-        let latest = time.saturating_add(2_i64.saturating_pow(bits as u32));
+        let latest = time.saturating_add(Micros::new(2_i64.saturating_pow(bits as u32)));
         let keys = [
             queue,
             eq(2, Value::Int8(bits)),

@@ -5,10 +5,10 @@ use crate::pg::process::clock;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};
-use queen_core::types::{TenantId, Timestamp};
+use queen_core::types::{Micros, TenantId, Timestamp};
 
 /// Time for which a claim that is not renewed is kept, in microseconds.
-pub(in crate::tables) const KEPT_FOR: i64 = 3_600_000_000;
+pub(in crate::tables) const KEPT_FOR: Micros = Micros::from_hours(1);
 
 /// A worker, and what it declares.
 #[derive(Clone, Copy)]
@@ -54,7 +54,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Stored> {
     let claim = Claim {
         version: row[1].value()?.unwrap_or_default(),
         since: time(2)?.unwrap_or_default(),
-        seen_at: reports.map_or(renewed_at, |(_, last)| last.clamp(renewed_at, renewed_at + 2 * RENEWAL)),
+        seen_at: reports.map_or(renewed_at, |(_, last)| last.clamp(renewed_at, renewed_at + RENEWAL * 2)),
         is_stopped: row[4].value()?.unwrap_or_default(),
     };
     Ok(Stored { claim, created_at: time(5)?.unwrap_or_default(), renewed_at, reports })

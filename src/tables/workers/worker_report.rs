@@ -12,7 +12,7 @@ use queen_core::checkup::is_library;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
-use queen_core::types::{LeaseId, TenantId, Timestamp};
+use queen_core::types::{LeaseId, Micros, TenantId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
@@ -28,7 +28,7 @@ const STUCK: Column<i32> = Column::at(11);
 const JOB_TYPES: Column<&[u8]> = Column::at(12);
 
 /// Time for which a report is kept, in microseconds. The view `workers` has the same limit.
-const KEPT_FOR: i64 = 3_600_000_000;
+const KEPT_FOR: Micros = Micros::from_hours(1);
 /// Maximum number of workers of a tenant. A further one replaces the one that has been silent longest.
 const MAX_WORKERS: usize = 5000;
 

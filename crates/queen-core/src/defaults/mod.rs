@@ -7,6 +7,7 @@ mod tests;
 use crate::error::{Error, ErrorKind};
 use crate::names::{MAX_SHOWN_CHARS, cut, namespace_task};
 use crate::options::{Mode, QueueOptions};
+use crate::types::Micros;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub use table::Rule;
@@ -126,8 +127,8 @@ impl Defaults {
     }
 
     /// Returns how long a job waits that no worker can run, in microseconds.
-    pub fn unknown_jobs_wait(self) -> Option<i64> {
-        Some(self.values(&[Worker])["unknownJobsWait"].as_i64()? * 1_000_000)
+    pub fn unknown_jobs_wait(self) -> Option<Micros> {
+        Some(Micros::from_seconds(self.values(&[Worker])["unknownJobsWait"].as_i64()?))
     }
 
     /// Returns the answer of `queen.defaults`.

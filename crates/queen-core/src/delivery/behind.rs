@@ -1,9 +1,11 @@
 //! Why messages wait for a consumer group.
 
+use crate::types::Micros;
+
 /// A consumer that has shown no sign of life for this many microseconds counts as gone. Libraries report every 10 seconds.
-pub const SILENCE: i64 = 30_000_000;
+pub const SILENCE: Micros = Micros::from_seconds(30);
 /// A group is slow only if a message has been due for this many microseconds.
-const SLOW: i64 = 5_000_000;
+const SLOW: Micros = Micros::from_seconds(5);
 
 /// What is known about a group for which messages wait.
 #[derive(Clone, Copy, Default)]
@@ -13,7 +15,7 @@ pub struct Signs {
     /// Number of messages that are due and not taken.
     pub due: i64,
     /// How long the oldest of them has been due, in microseconds.
-    pub due_for: i64,
+    pub due_for: Micros,
     /// Number of messages in a pause before their retry.
     pub resting: i64,
     /// Due messages behind a resting one in an ordered partition.
@@ -37,7 +39,7 @@ impl Signs {
             Self { is_at_rate_limit: true, .. } => "rate_limit",
             Self { is_at_concurrency_limit: true, .. } => "concurrency_limit",
             Self { has_consumer: Some(false), .. } => "no_worker",
-            Self { has_consumer: Some(true), due_for: SLOW.., .. } => "slow",
+            Self { has_consumer: Some(true), due_for, .. } if *due_for >= SLOW => "slow",
             _ => return None,
         })
     }
@@ -51,7 +53,7 @@ mod tests {
     fn a_reason_needs_evidence() {
         let late = Signs { due: 3, due_for: SLOW, has_consumer: Some(true), ..Signs::default() };
         assert_eq!(late.reason(), Some("slow"));
-        assert_eq!(Signs { due_for: SLOW - 1, ..late }.reason(), None);
+        assert_eq!(Signs { due_for: SLOW - Micros::new(1), ..late }.reason(), None);
         assert_eq!(Signs { has_consumer: None, ..late }.reason(), None);
         assert_eq!(Signs { due: 0, has_consumer: Some(false), ..late }.reason(), None);
         assert_eq!(Signs { resting: 1, behind_pause: 3, ..late }.reason(), Some("retry_pause"));

@@ -3,10 +3,10 @@
 //! Their share of all keys cannot: with a key for each order, or at night, most keys have no message, whether the service
 //! works or not. So a key counts as flowing only if the group has completed a message that is newer than the late ones.
 
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// A key is late if its next message has waited for more than this many microseconds.
-pub const LATE: i64 = 300_000_000;
+pub const LATE: Micros = Micros::from_minutes(5);
 /// So many late keys are never a few.
 pub const MANY: usize = 100;
 /// Number of keys that must flow for each late one.
@@ -28,12 +28,22 @@ mod tests {
 
     #[test]
     fn each_late_key_needs_three_that_have_overtaken_it() {
-        assert!(are_few(vec![1], vec![2; 3]));
-        assert!(!are_few(vec![1], vec![1, 2, 2]));
-        assert!(!are_few(vec![1, 1], vec![2; 5]));
-        assert!(are_few(vec![3, 1], vec![4, 2, 4, 2, 4, 2]));
-        assert!(!are_few(vec![1, 3], vec![2; 1000]));
-        assert!(!are_few(vec![1; MANY], vec![2; 1000]));
-        assert!(!are_few(vec![], vec![2; 3]));
+        assert!(are_few(vec![Timestamp::new(1)], vec![Timestamp::new(2); 3]));
+        assert!(!are_few(vec![Timestamp::new(1)], vec![Timestamp::new(1), Timestamp::new(2), Timestamp::new(2)]));
+        assert!(!are_few(vec![Timestamp::new(1), Timestamp::new(1)], vec![Timestamp::new(2); 5]));
+        assert!(are_few(
+            vec![Timestamp::new(3), Timestamp::new(1)],
+            vec![
+                Timestamp::new(4),
+                Timestamp::new(2),
+                Timestamp::new(4),
+                Timestamp::new(2),
+                Timestamp::new(4),
+                Timestamp::new(2)
+            ]
+        ));
+        assert!(!are_few(vec![Timestamp::new(1), Timestamp::new(3)], vec![Timestamp::new(2); 1000]));
+        assert!(!are_few(vec![Timestamp::new(1); MANY], vec![Timestamp::new(2); 1000]));
+        assert!(!are_few(vec![], vec![Timestamp::new(2); 3]));
     }
 }

@@ -47,17 +47,18 @@ mod tests {
     #[test]
     fn a_key_repeats_only_within_its_partition() {
         let mut keys = LeaseKeys::default();
-        let added = [(1, 7), (2, 7), (1, 8), (1, 7)].map(|(pid, hash)| keys.add(pid, Key::Chosen(hash)));
+        let added =
+            [(1, 7), (2, 7), (1, 8), (1, 7)].map(|(pid, hash)| keys.add(PartitionNo::new(pid), Key::Chosen(hash)));
         assert_eq!(added, [true, true, true, false]);
     }
 
     #[test]
     fn a_chosen_key_can_equal_the_id_of_another_message() {
-        let pair = [Key::MessageId(5), Key::Chosen(transaction_hash(&id::format(5)))];
+        let pair = [Key::MessageId(MessageId::new(5)), Key::Chosen(transaction_hash(&id::format(MessageId::new(5))))];
         for [first, second] in [pair, [pair[1], pair[0]]] {
             let mut keys = LeaseKeys::default();
-            assert!(keys.add(1, first));
-            assert!(!keys.add(1, second));
+            assert!(keys.add(PartitionNo::new(1), first));
+            assert!(!keys.add(PartitionNo::new(1), second));
         }
     }
 }

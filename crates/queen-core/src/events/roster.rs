@@ -8,13 +8,13 @@ use crate::delivery::behind::SILENCE;
 use crate::jobs::claims::{self, Claim};
 use crate::jobs::worker_report::JobTypes;
 use crate::options::GroupOptions;
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::rc::Rc;
 
 /// A pop renews its entry after this many microseconds, which is as often as a worker reports.
-pub const POP_RENEWAL: i64 = 10_000_000;
+pub const POP_RENEWAL: Micros = Micros::from_seconds(10);
 /// An `application_name` that begins so was chosen by a library, and goes on with the host and the process id.
 const NAME_OF_ONE_PROCESS: &str = "queen-jobs ";
 

@@ -1,6 +1,7 @@
 //! Tests of message ids.
 
 use super::*;
+use crate::types::{GroupNo, MessageId, PartitionNo};
 use proptest::prelude::*;
 
 proptest! {
@@ -14,41 +15,41 @@ proptest! {
         for (step, n) in calls {
             let micros = base + step;
             let first = generator.reserve(micros, n);
-            prop_assert!(first > last);
+            prop_assert!(first > MessageId::new(last));
             newest = newest.max(micros);
             prop_assert_eq!(unix_micros(first), Some(newest));
-            last = first + u128::from(n - 1);
-            prop_assert_eq!(unix_micros(last), Some(newest));
+            last = first.raw() + u128::from(n - 1);
+            prop_assert_eq!(unix_micros(MessageId::new(last)), Some(newest));
         }
     }
 
     #[test]
     fn canonical_text_parses_to_the_same_id(id in any::<u128>()) {
-        let text = format(id);
+        let text = format(MessageId::new(id));
         let mut written = [0; 36];
-        write(id, &mut written);
+        write(MessageId::new(id), &mut written);
         prop_assert_eq!(text.as_bytes(), &written);
-        prop_assert_eq!(parse_canonical(&text), Some(id));
+        prop_assert_eq!(parse_canonical(&text), Some(MessageId::new(id)));
         let upper = text.to_uppercase();
         prop_assert_eq!(parse_canonical(&upper).is_some(), upper == text);
     }
 
     #[test]
     fn parsing_never_panics(text in ".{0,40}", id in any::<u128>()) {
-        let _ = (parse_canonical(&text), unix_micros(id));
+        let _ = (parse_canonical(&text), unix_micros(MessageId::new(id)));
     }
 }
 
 #[test]
 fn each_microsecond_of_a_millisecond_is_restored_exactly() {
     for micros in 0..1000 {
-        assert_eq!(unix_micros(id_at(1_000 + micros, 0)), Some(1_000 + micros));
+        assert_eq!(unix_micros(MessageId::new(id_at(1_000 + micros, 0))), Some(1_000 + micros));
     }
 }
 
 #[test]
 fn ids_are_version_7_with_the_rfc_variant() {
-    let id = Uuid::from_u128(IdGenerator::new().reserve(1_760_000_000_123_456, 1));
+    let id = Uuid::from_u128(IdGenerator::new().reserve(1_760_000_000_123_456, 1).raw());
     assert_eq!(id.get_version_num(), 7);
     assert_eq!(id.get_variant(), Variant::RFC4122);
     let (seconds, nanos) = id.get_timestamp().unwrap().to_unix();
@@ -59,9 +60,9 @@ fn ids_are_version_7_with_the_rfc_variant() {
 fn ids_continue_the_run_if_the_clock_stands_still_or_goes_back() {
     let mut generator = IdGenerator::new();
     let first = generator.reserve(5_000_000, 10);
-    assert_eq!(generator.reserve(5_000_000, 1), first + 10);
-    assert_eq!(generator.reserve(4_000_000, 1), first + 11);
-    assert!(generator.reserve(5_000_001, 1) > first + 12);
+    assert_eq!(generator.reserve(5_000_000, 1).raw(), first.raw() + 10);
+    assert_eq!(generator.reserve(4_000_000, 1).raw(), first.raw() + 11);
+    assert!(generator.reserve(5_000_001, 1).raw() > first.raw() + 12);
 }
 
 #[test]
@@ -70,9 +71,9 @@ fn counter_never_overflows_within_a_run() {
     let mut last = 0;
     for _ in 0..8 {
         let first = generator.reserve(5_000_000, u64::MAX);
-        assert!(first > last);
-        last = first + u128::from(MAX_RUN - 1);
-        assert_eq!(first >> COUNTER_BITS, last >> COUNTER_BITS);
+        assert!(first > MessageId::new(last));
+        last = first.raw() + u128::from(MAX_RUN - 1);
+        assert_eq!(first.raw() >> COUNTER_BITS, last >> COUNTER_BITS);
     }
 }
 
@@ -81,7 +82,7 @@ fn extreme_times_are_clamped() {
     let mut generator = IdGenerator::new();
     let first = generator.reserve(u64::MAX, 1);
     assert!(generator.reserve(0, 1) > first);
-    assert_eq!(IdGenerator::new().reserve(0, 1) >> 80, 0);
+    assert_eq!(IdGenerator::new().reserve(0, 1).raw() >> 80, 0);
 }
 
 #[test]
@@ -98,15 +99,15 @@ fn only_the_exact_canonical_form_is_read() {
         assert_eq!(parse_canonical(text), None, "{text}");
     }
     assert!(parse_canonical("01900000-0000-7000-8000-00000000000f").is_some());
-    assert_eq!(unix_micros(0), None);
+    assert_eq!(unix_micros(MessageId::new(0)), None);
 }
 
 #[test]
 fn lease_id_names_its_cursor() {
     let at = 1_760_000_000_123_456;
     for (group, partition) in [(0, 0), (1, 2), ((1 << 26) - 1, (1 << 36) - 1)] {
-        let id = lease_id(at, group, partition);
-        assert_eq!(cursor_of_lease(id), (group, partition));
+        let id = lease_id(at, GroupNo::new(group), PartitionNo::new(partition));
+        assert_eq!(cursor_of_lease(id), (GroupNo::new(group), PartitionNo::new(partition)));
         assert_eq!(unix_micros(id), Some(at));
     }
 }
@@ -114,8 +115,8 @@ fn lease_id_names_its_cursor() {
 #[test]
 fn lease_id_of_a_cursor_with_large_keys_names_another_cursor() {
     for (group, partition) in [(1 << 26, 5), (5, 1 << 36), (i64::MAX, i64::MAX)] {
-        let id = lease_id(1_760_000_000_123_456, group, partition);
-        assert_ne!(cursor_of_lease(id), (group, partition));
+        let id = lease_id(1_760_000_000_123_456, GroupNo::new(group), PartitionNo::new(partition));
+        assert_ne!(cursor_of_lease(id), (GroupNo::new(group), PartitionNo::new(partition)));
         assert_eq!(unix_micros(id), Some(1_760_000_000_123_456));
     }
 }
@@ -123,10 +124,10 @@ fn lease_id_of_a_cursor_with_large_keys_names_another_cursor() {
 #[test]
 fn partition_ids_end_with_the_number_of_their_shard_except_on_shard_0() {
     for key in [1, (1 << 28) - 1] {
-        assert_eq!(Uuid::from_u128(partition_id(key)).get_version_num(), 4);
+        assert_eq!(Uuid::from_u128(partition_id(PartitionNo::new(key)).raw()).get_version_num(), 4);
     }
     for (key, shard) in [(1 << 28, 1), ((3 << 28) + 7, 3), ((1 << 36) - 1, 255)] {
-        let id = Uuid::from_u128(partition_id(key));
+        let id = Uuid::from_u128(partition_id(PartitionNo::new(key)).raw());
         assert_eq!((id.get_version_num(), id.get_variant(), id.as_bytes()[15]), (8, Variant::RFC4122, shard));
     }
 }
@@ -137,12 +138,12 @@ fn ids_keep_their_tag_and_increase_if_the_tag_changes_within_a_microsecond() {
     for tag in [PartitionTag::Hash(u16::MAX), PartitionTag::Default, PartitionTag::Hash(0), PartitionTag::Hash(0)] {
         for n in [1, MAX_RUN, MAX_RUN] {
             let first = generator.reserve_tagged(5_000_000, n, tag);
-            assert!(first > last);
-            last = first + u128::from(n - 1);
-            assert_eq!([first, last].map(PartitionTag::of), [Some(tag); 2]);
+            assert!(first > MessageId::new(last));
+            last = first.raw() + u128::from(n - 1);
+            assert_eq!([first, MessageId::new(last)].map(PartitionTag::of), [Some(tag); 2]);
         }
         let id = scheduled(5_000_999, tag);
         assert_eq!((PartitionTag::of(id), unix_micros(id).map(|micros| micros / 1000)), (Some(tag), Some(5000)));
     }
-    assert_eq!(PartitionTag::of(id_at(5_000_000, TAGGED - 1)), None);
+    assert_eq!(PartitionTag::of(MessageId::new(id_at(5_000_000, TAGGED - 1))), None);
 }

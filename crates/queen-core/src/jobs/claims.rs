@@ -6,19 +6,19 @@
 //! microseconds.
 
 use crate::delivery::behind::SILENCE;
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// A worker looks again after this time. One that does not report itself stays alive that way.
-const LOOK_INTERVAL: i64 = 20_000_000;
+const LOOK_INTERVAL: Micros = Micros::from_seconds(20);
 /// A worker renews its claim after this time, and its reports keep the claim alive for only twice as long. Otherwise a
 /// later process with the same name would.
-pub const RENEWAL: i64 = 120_000_000;
+pub const RENEWAL: Micros = Micros::from_minutes(2);
 /// A worker looks again after this time while a newer version holds.
-pub const OUTRANKED_LOOK_INTERVAL: i64 = 5_000_000;
+pub const OUTRANKED_LOOK_INTERVAL: Micros = Micros::from_seconds(5);
 /// How long before a run a worker looks, in case a program that knows no claims has changed the schedule.
-const BEFORE_RUN: i64 = 3_000_000;
+const BEFORE_RUN: Micros = Micros::from_seconds(3);
 /// The time that the database gets to store a run.
-const AFTER_RUN: i64 = 1_000_000;
+const AFTER_RUN: Micros = Micros::from_seconds(1);
 
 /// What a worker has declared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,10 +74,10 @@ pub fn since(version: i64, all: &[Claim], now: Timestamp) -> Timestamp {
 }
 
 /// Returns the time until a worker whose version holds must look again. `next_run` is that of its schedule.
-pub fn next_look(next_run: Option<Timestamp>, now: Timestamp) -> i64 {
+pub fn next_look(next_run: Option<Timestamp>, now: Timestamp) -> Micros {
     match next_run.map(|time| time - now) {
         Some(left) if left > BEFORE_RUN + AFTER_RUN => (left - BEFORE_RUN).min(LOOK_INTERVAL),
-        Some(left) if left >= 0 => left + AFTER_RUN,
+        Some(left) if left >= Micros::ZERO => left + AFTER_RUN,
         // The run is overdue.
         Some(_) => OUTRANKED_LOOK_INTERVAL,
         None => LOOK_INTERVAL,
@@ -100,47 +100,53 @@ pub fn must_catch_up(
 mod tests {
     use super::*;
 
-    const NOW: i64 = 100 * SILENCE;
+    const NOW: Timestamp = Timestamp::START.saturating_add(SILENCE.times(100));
 
-    fn claim(version: i64, since: Timestamp, silent_for: i64) -> Claim {
-        Claim { version, since, seen_at: NOW - silent_for, is_stopped: false }
+    fn claim(version: i64, since: i64, silent_for: Micros) -> Claim {
+        Claim { version, since: Timestamp::new(since), seen_at: NOW - silent_for, is_stopped: false }
     }
 
     #[test]
     fn the_newest_version_holds_while_one_of_its_workers_lives() {
-        let (old, new) = (claim(1, 10, 0), claim(2, 20, 0));
+        let (old, new) = (claim(1, 10, Micros::ZERO), claim(2, 20, Micros::ZERO));
         let (silent, stopped) = (claim(2, 20, SILENCE), Claim { is_stopped: true, ..new });
-        assert!(old.is_outranked(&[old, silent, stopped, new], 0, NOW));
-        assert!(!new.is_outranked(&[old, new], 0, NOW));
-        assert!(!old.is_outranked(&[old, silent, stopped], 0, NOW));
-        assert!(!old.is_outranked(&[claim(1, 30, 0)], 0, NOW));
+        assert!(old.is_outranked(&[old, silent, stopped, new], Timestamp::START, NOW));
+        assert!(!new.is_outranked(&[old, new], Timestamp::START, NOW));
+        assert!(!old.is_outranked(&[old, silent, stopped], Timestamp::START, NOW));
+        assert!(!old.is_outranked(&[claim(1, 30, Micros::ZERO)], Timestamp::START, NOW));
     }
 
     #[test]
     fn an_outage_makes_no_worker_silent() {
-        let (old, silent) = (claim(1, 10, 0), claim(2, 20, 10 * SILENCE));
-        assert!(old.is_outranked(&[silent], NOW - SILENCE + 1, NOW));
+        let (old, silent) = (claim(1, 10, Micros::ZERO), claim(2, 20, SILENCE * 10));
+        assert!(old.is_outranked(&[silent], (NOW - SILENCE).next(), NOW));
         assert!(!old.is_outranked(&[silent], NOW - SILENCE, NOW));
     }
 
     #[test]
     fn a_starting_worker_is_the_newest_unless_its_version_is_alive() {
-        assert_eq!(since(1, &[claim(1, 10, 0), claim(2, 20, 0)], NOW), 10);
-        assert_eq!(since(1, &[claim(1, 10, SILENCE), claim(2, 20, 0)], NOW), NOW);
+        assert_eq!(since(1, &[claim(1, 10, Micros::ZERO), claim(2, 20, Micros::ZERO)], NOW), Timestamp::new(10));
+        assert_eq!(since(1, &[claim(1, 10, SILENCE), claim(2, 20, Micros::ZERO)], NOW), NOW);
     }
 
     #[test]
     fn a_worker_looks_shortly_before_and_after_a_run() {
-        let looks = [3600, 10, 3, -1].map(|seconds| next_look(Some(NOW + seconds * 1_000_000), NOW) / 1_000_000);
+        let looks =
+            [3600, 10, 3, -1].map(|seconds| next_look(Some(NOW + Micros::from_seconds(seconds)), NOW).whole_seconds());
         assert_eq!(looks, [20, 7, 4, 5]);
     }
 
     #[test]
     fn a_missed_time_is_made_up_for_unless_a_run_was_near() {
-        assert!(!must_catch_up(100, 200, None, 99));
-        assert!(must_catch_up(100, 200, None, 100));
-        assert!(must_catch_up(100, 200, Some(1), 110));
-        assert!(!must_catch_up(100, 200, Some(99), 110));
-        assert!(must_catch_up(100, 200, Some(99), 200));
+        assert!(!must_catch_up(Timestamp::new(100), Timestamp::new(200), None, Timestamp::new(99)));
+        assert!(must_catch_up(Timestamp::new(100), Timestamp::new(200), None, Timestamp::new(100)));
+        assert!(must_catch_up(Timestamp::new(100), Timestamp::new(200), Some(Timestamp::new(1)), Timestamp::new(110)));
+        assert!(!must_catch_up(
+            Timestamp::new(100),
+            Timestamp::new(200),
+            Some(Timestamp::new(99)),
+            Timestamp::new(110)
+        ));
+        assert!(must_catch_up(Timestamp::new(100), Timestamp::new(200), Some(Timestamp::new(99)), Timestamp::new(200)));
     }
 }

@@ -3,7 +3,7 @@
 use crate::headers::Headers;
 use crate::id;
 use crate::jobs::outcome::Outcome;
-use crate::types::{FlowId, MessageId};
+use crate::types::{FlowId, MessageId, Micros};
 
 /// Header of a member, with the id of its flow.
 pub const FLOW_ID: &str = "x-queen-flow";
@@ -54,14 +54,14 @@ pub fn flow_of(headers: Option<&str>) -> Option<MessageId> {
 }
 
 /// Returns the pause after time that was spent on members which had not ended, so that looking takes a tenth of a core
-/// at most. Times are microseconds.
-pub fn pause_after(in_vain: i64) -> i64 {
-    9 * in_vain
+/// at most.
+pub fn pause_after(in_vain: Micros) -> Micros {
+    in_vain * 9
 }
 
 /// Returns the pause after all members were looked at, if none has ended for `quiet_for`.
-pub fn pause_between_rounds(quiet_for: i64) -> i64 {
-    (quiet_for / 10).clamp(50_000, 10_000_000)
+pub fn pause_between_rounds(quiet_for: Micros) -> Micros {
+    (quiet_for / 10).clamp(Micros::from_millis(50), Micros::from_seconds(10))
 }
 
 /// Up to this many open flows are cheap enough to look at in rounds.
@@ -81,8 +81,12 @@ pub enum WakeUps {
 
 /// Returns the pause of a parked flow. It grows until all such flows together are looked at 50 times a second, and with
 /// [`WakeUps::All`] to two minutes at least.
-pub fn pause_while_parked(quiet_for: i64, open_flows: i64, wake_ups: WakeUps) -> i64 {
-    let longest = (open_flows * 20_000).max(if wake_ups == WakeUps::All { 120_000_000 } else { 0 });
+pub fn pause_while_parked(quiet_for: Micros, open_flows: i64, wake_ups: WakeUps) -> Micros {
+    let longest = (Micros::from_millis(20) * open_flows).max(if wake_ups == WakeUps::All {
+        Micros::from_minutes(2)
+    } else {
+        Micros::ZERO
+    });
     quiet_for.min(longest).max(pause_between_rounds(quiet_for))
 }
 

@@ -295,7 +295,7 @@ mod tests {
     use serde_json::json;
 
     fn parse(filter: &Value) -> Result<JobFilter, Error> {
-        JobFilter::parse(&filter.to_string(), |_, _| Ok(0))
+        JobFilter::parse(&filter.to_string(), |_, _| Ok(Timestamp::new(0)))
     }
 
     #[test]

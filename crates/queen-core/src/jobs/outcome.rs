@@ -3,6 +3,7 @@
 use crate::limits;
 use crate::payload::check_json;
 use crate::secrets::mask;
+use crate::types::Micros;
 
 /// With this header, whoever may read a job's result also gets its payload and its traceback.
 pub const SHOW_PAYLOAD: &str = "x-show-payload";
@@ -103,8 +104,8 @@ impl JobResult {
 }
 
 /// Returns how long a reader that has waited for `waited` sleeps before it looks again, in microseconds.
-pub fn next_look(waited: i64) -> i64 {
-    (waited / 10).clamp(2_000, 250_000)
+pub fn next_look(waited: Micros) -> Micros {
+    (waited / 10).clamp(Micros::from_millis(2), Micros::from_millis(250))
 }
 
 #[cfg(test)]

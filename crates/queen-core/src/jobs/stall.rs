@@ -1,12 +1,12 @@
 //! When work counts as stalled: it is open and due, and nothing ends. Times are microseconds.
 
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// For so long, nothing must have ended or reported progress.
-pub const STALL_TIME: i64 = 1_800_000_000;
+pub const STALL_TIME: Micros = Micros::from_minutes(30);
 
 /// A job that rests for longer than this is a job for later.
-const SOON: i64 = STALL_TIME / 3;
+const SOON: Micros = STALL_TIME.divided_by(3);
 
 /// A job that has deferred itself so often does not just wait for its time.
 const MANY_DEFERRALS: i32 = 3;
@@ -121,7 +121,7 @@ impl Streak {
 
     /// Adds a look. Returns `None` if the streak has ended, or if nobody has looked for too long.
     pub fn extend(self, turn: Turn, now: Timestamp) -> Option<Self> {
-        let is_watched = (0..=STALL_TIME).contains(&(now - self.seen_at));
+        let is_watched = (Micros::ZERO..=STALL_TIME).contains(&(now - self.seen_at));
         let changes = self.changes.saturating_add((turn.at != self.turn.at).into());
         (is_watched && turn.is_near(now) && turn.deliveries == self.turn.deliveries).then_some(Self {
             turn,

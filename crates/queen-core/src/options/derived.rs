@@ -2,6 +2,7 @@
 
 use super::{Overlap, Parallel, QueueOptions, retry_options};
 use crate::rate_limit::RateLimit;
+use crate::types::Micros;
 
 /// How many messages of parallel partitions the consumers of a group process at the same time. 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,7 +50,7 @@ impl QueueOptions {
 
     /// Returns the limit that the options `rate_limit` and `rate_period_seconds` set, if any.
     pub fn rate(&self) -> Option<RateLimit> {
-        let period = i64::from(self.rate_period_seconds) * 1_000_000;
+        let period = Micros::from_seconds(self.rate_period_seconds.into());
         (self.rate_limit > 0).then(|| RateLimit { messages: i64::from(self.rate_limit), period })
     }
 

@@ -7,6 +7,7 @@ use crate::names::clean_error_text;
 use crate::options::WorkerRetries;
 use crate::payload::{PayloadError, raw};
 use crate::secrets::mask;
+use crate::types::Micros;
 
 /// One acknowledgment as the client has sent it, whose ids were not checked yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,7 +27,7 @@ pub struct AckItem {
     /// The reason of the failure, after [`clean_error_text`].
     pub reason: Option<String>,
     /// Pause before the message is delivered again, in microseconds.
-    pub delay: Option<i64>,
+    pub delay: Option<Micros>,
     /// Name of the job that has failed.
     pub job: Option<String>,
     /// Where it has failed. The text is neither masked nor cut yet.
@@ -115,10 +116,10 @@ fn classified(class: Option<&str>, code: Option<&str>, reason: Option<String>) -
     Some(serde_json::json!({"class": class.as_str(), "code": code, "reason": reason}).to_string())
 }
 
-fn delay_of(raw: &str, index: usize) -> Result<i64, PayloadError> {
+fn delay_of(raw: &str, index: usize) -> Result<Micros, PayloadError> {
     let seconds = raw.parse::<f64>().ok().filter(|seconds| (0.0..=MAX_DELAY_SECONDS).contains(seconds));
     let problem = "delay must be a number of seconds from 0 to 315360000";
-    seconds.map(|seconds| (seconds * 1e6) as i64).ok_or(PayloadError::Item { what: "ack", index, problem })
+    seconds.map(|seconds| Micros::new((seconds * 1e6) as i64)).ok_or(PayloadError::Item { what: "ack", index, problem })
 }
 
 pub(super) fn item(index: usize, fields: [Option<&str>; 8]) -> Result<AckItem, PayloadError> {
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn the_delay_is_a_number_of_seconds() {
-        assert_eq!(one(r#"[{"delay":1.5}]"#).delay, Some(1_500_000));
+        assert_eq!(one(r#"[{"delay":1.5}]"#).delay, Some(Micros::new(1_500_000)));
         assert_eq!(one(r#"[{"delay":null}]"#).delay, None);
         for delay in ["-1", "1e99", r#""5""#, "{}"] {
             assert!(parse_acks(&format!(r#"[{{"delay":{delay}}}]"#)).is_err(), "{delay}");

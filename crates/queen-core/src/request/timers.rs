@@ -2,6 +2,7 @@
 
 use crate::names::{self, MAX_SHOWN_CHARS};
 use crate::payload::{MAX_TIMER_PAYLOAD_BYTES, PayloadError, check_json, raw};
+use crate::types::Micros;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
@@ -34,7 +35,7 @@ pub struct TimerMessage<'a> {
     /// The payload, which is valid JSON.
     pub payload: String,
     /// Time until the message is stored, in microseconds. Can be negative.
-    pub delay: i64,
+    pub delay: Micros,
 }
 
 #[derive(Deserialize)]
@@ -134,10 +135,10 @@ fn text<'a>(raw: Option<&'a RawValue>, problem: &'static str) -> Result<Option<C
 }
 
 /// Returns the delay in microseconds.
-fn delay(raw: Option<&RawValue>) -> Result<i64, PayloadError> {
+fn delay(raw: Option<&RawValue>) -> Result<Micros, PayloadError> {
     let milliseconds = raw.and_then(|raw| raw.get().parse::<f64>().ok());
     // The conversion replaces numbers out of range by the nearest limit.
-    milliseconds.map(|ms| (ms * 1000.0) as i64).ok_or(invalid("delayMs must be a number of milliseconds"))
+    milliseconds.map(|ms| Micros::new((ms * 1000.0) as i64)).ok_or(invalid("delayMs must be a number of milliseconds"))
 }
 
 fn payload(raw: Option<&RawValue>, is_compressed: bool) -> Result<String, PayloadError> {
@@ -198,7 +199,10 @@ mod tests {
         );
         let operations = parse_timers(&json).unwrap();
         let message = operations[0].message.as_ref().unwrap();
-        assert_eq!((message.payload.as_str(), message.partition.as_ref(), message.delay), (r#"{"a":1}"#, "p", 1500));
+        assert_eq!(
+            (message.payload.as_str(), message.partition.as_ref(), message.delay.raw()),
+            (r#"{"a":1}"#, "p", 1500)
+        );
         assert_eq!(operations[0].transaction_id.as_deref(), Some("t"));
         assert_eq!((operations[1].key.as_ref(), &operations[1].message), ("other", &None));
         assert_eq!(parse_timers("[]"), Ok(vec![]));
@@ -246,7 +250,7 @@ mod tests {
     fn delays_out_of_range_become_the_nearest_limit() {
         for (delay, micros) in [("1e300", i64::MAX), ("-10000", -10_000_000), ("0.0004", 0)] {
             let json = format!("[{}]", schedule(&format!(r#"{{"delayMs":{delay}}}"#)));
-            assert_eq!(parse_timers(&json).unwrap()[0].message.as_ref().unwrap().delay, micros);
+            assert_eq!(parse_timers(&json).unwrap()[0].message.as_ref().unwrap().delay, Micros::new(micros));
         }
     }
 

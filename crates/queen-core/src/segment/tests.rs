@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error::ErrorKind;
+use crate::types::{MessageId, TraceId};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -17,7 +18,16 @@ fn any_frame() -> impl Strategy<Value = OwnedFrame> {
         any::<(bool, bool)>(),
     )
         .prop_map(|(id, transaction_id, payload, headers, trace_id, producer, (encrypted, by_broker))| {
-            OwnedFrame { id, transaction_id, payload, headers, trace_id, producer, encrypted, by_broker }
+            OwnedFrame {
+                id: MessageId::new(id),
+                transaction_id,
+                payload,
+                headers,
+                trace_id: trace_id.map(TraceId::new),
+                producer,
+                encrypted,
+                by_broker,
+            }
         })
 }
 
@@ -44,7 +54,7 @@ fn encoded(frames: &[OwnedFrame], options: &EncodeOptions) -> Vec<u8> {
 fn messages(n: usize, first_id: u128) -> Vec<OwnedFrame> {
     (0..n)
         .map(|i| OwnedFrame {
-            id: first_id + i as u128,
+            id: MessageId::new(first_id + i as u128),
             transaction_id: None,
             payload: format!("{{\"n\":{i},\"text\":\"{}\"}}", "abc ".repeat(50)).into_bytes(),
             headers: None,
@@ -74,7 +84,7 @@ proptest! {
         let mut frames = frames;
         if consecutive {
             for i in 1..frames.len() {
-                frames[i].id = frames[0].id.wrapping_add(i as u128);
+                frames[i].id = MessageId::new(frames[0].id.raw().wrapping_add(i as u128));
             }
         }
         let bytes = encoded(&frames, &EncodeOptions { level, ..EncodeOptions::default() });
@@ -112,7 +122,7 @@ proptest! {
             let _ = segment.verify();
             let _ = segment.read_frame(0);
         }
-        let _ = frame::read(0, &bytes);
+        let _ = frame::read(MessageId::new(0), &bytes);
     }
 
     #[test]
@@ -278,7 +288,7 @@ fn impossible_sizes_are_refused_before_memory_is_allocated() {
 fn empty_segments_and_empty_payloads_are_refused() {
     let options = EncodeOptions::default();
     assert_eq!(encode(&[], &options), Err(SegmentError::NoFrames));
-    let empty = NewFrame { id: 1, ..NewFrame::default() };
+    let empty = NewFrame { id: MessageId::new(1), ..NewFrame::default() };
     assert_eq!(encode(&[empty], &options), Err(SegmentError::EmptyPayload { frame: 0 }));
 }
 
@@ -292,6 +302,6 @@ fn transaction_hash_is_never_zero() {
 #[test]
 fn the_retired_field_of_a_frame_is_skipped() {
     let raw = [&[0b1_1000][..], &[9; 8], &[2], b"{}", b"7"].concat();
-    let frame = frame::read(1, &raw).unwrap();
+    let frame = frame::read(MessageId::new(1), &raw).unwrap();
     assert_eq!((frame.headers, frame.payload), (Some(&b"{}"[..]), &b"7"[..]));
 }

@@ -4,10 +4,12 @@
 //! that call in `src/broker/`.
 
 mod id;
+mod micros;
 mod number;
 pub mod of;
 mod time;
 
 pub use id::{DeadLetterId, FlowId, Id, KindHash, LeaseId, MessageId, PartitionId, PlanId, TenantId, TraceId};
+pub use micros::Micros;
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};
 pub use time::{Moment, Steady, Timestamp};

@@ -1,6 +1,6 @@
 //! Points in time on queen's two clocks. Unix time occurs only inside ids and texts.
 
-use super::of;
+use super::{Micros, of};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::marker::PhantomData;
@@ -47,28 +47,28 @@ impl<Clock> Moment<Clock> {
     }
 
     /// Like `+`, and stops at [`Self::MIN`] and [`Self::MAX`].
-    pub const fn saturating_add(self, duration: i64) -> Self {
-        Self::new(self.0.saturating_add(duration))
+    pub const fn saturating_add(self, duration: Micros) -> Self {
+        Self::new(self.0.saturating_add(duration.raw()))
     }
 
     /// Like `-`, and stops at [`Self::MIN`] and [`Self::MAX`].
-    pub const fn saturating_sub(self, duration: i64) -> Self {
-        Self::new(self.0.saturating_sub(duration))
+    pub const fn saturating_sub(self, duration: Micros) -> Self {
+        Self::new(self.0.saturating_sub(duration.raw()))
     }
 
     /// Returns the last multiple of `step` that is not later.
-    pub const fn rounded_down(self, step: i64) -> Self {
-        Self::new(self.0.saturating_sub(self.0.rem_euclid(step)))
+    pub const fn rounded_down(self, step: Micros) -> Self {
+        Self::new(self.0.saturating_sub(self.0.rem_euclid(step.raw())))
     }
 
     /// Returns how many whole periods have passed since the clock's beginning.
-    pub const fn periods(self, period: i64) -> i64 {
-        self.0.div_euclid(period)
+    pub const fn periods(self, period: Micros) -> i64 {
+        self.0.div_euclid(period.raw())
     }
 
     /// Returns the time between the two, whichever is earlier.
-    pub const fn distance_from(self, other: Self) -> i64 {
-        self.0.saturating_sub(other.0).saturating_abs()
+    pub const fn distance_from(self, other: Self) -> Micros {
+        Micros::new(self.0.saturating_sub(other.0).saturating_abs())
     }
 
     /// Returns bytes to store or to hash.
@@ -77,8 +77,8 @@ impl<Clock> Moment<Clock> {
     }
 
     /// Like `self - earlier`, for times that may be [`Self::MIN`] or [`Self::MAX`].
-    pub const fn saturating_since(self, earlier: Self) -> i64 {
-        self.0.saturating_sub(earlier.0)
+    pub const fn saturating_since(self, earlier: Self) -> Micros {
+        Micros::new(self.0.saturating_sub(earlier.0))
     }
 }
 
@@ -107,24 +107,24 @@ impl Timestamp {
     }
 }
 
-impl<Clock> Add<i64> for Moment<Clock> {
+impl<Clock> Add<Micros> for Moment<Clock> {
     type Output = Self;
-    fn add(self, duration: i64) -> Self {
-        Self::new(self.0 + duration)
+    fn add(self, duration: Micros) -> Self {
+        Self::new(self.0 + duration.raw())
     }
 }
 
-impl<Clock> Sub<i64> for Moment<Clock> {
+impl<Clock> Sub<Micros> for Moment<Clock> {
     type Output = Self;
-    fn sub(self, duration: i64) -> Self {
-        Self::new(self.0 - duration)
+    fn sub(self, duration: Micros) -> Self {
+        Self::new(self.0 - duration.raw())
     }
 }
 
 impl<Clock> Sub for Moment<Clock> {
-    type Output = i64;
-    fn sub(self, earlier: Self) -> i64 {
-        self.0 - earlier.0
+    type Output = Micros;
+    fn sub(self, earlier: Self) -> Micros {
+        Micros::new(self.0 - earlier.0)
     }
 }
 

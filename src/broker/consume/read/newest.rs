@@ -8,7 +8,7 @@ use crate::pg::process::interrupts;
 use crate::tables::storage::overlap::{self, Gap};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::stored_time;
-use queen_core::types::TenantId;
+use queen_core::types::{Micros, TenantId};
 
 impl Reader<'_> {
     /// Reads only up to the first open append, so no message can appear later below the one that this returns.
@@ -21,8 +21,12 @@ impl Reader<'_> {
         let is_in_hole =
             |before: &Head| before.end < from && matches!(overlap::gap_at(tables, pid, from), Gap::Hole(_));
         let Some(oldest) = oldest.filter(|oldest| !is_in_hole(oldest)) else { return Ok(Deliverable::Nothing) };
-        let delay = i64::from(self.consumer.queue.options.delayed_processing) * 1_000_000;
-        let invisible = if delay > 0 { segment::first_since_upto(tables, pid, now - delay + 1, tail) } else { None };
+        let delay = Micros::from_seconds(self.consumer.queue.options.delayed_processing.into());
+        let invisible = if delay > Micros::ZERO {
+            segment::first_since_upto(tables, pid, (now - delay).next(), tail)
+        } else {
+            None
+        };
         let mut last = invisible.map_or(tail.offset, |base| base - 1);
         if invisible.is_some() && tail.written_at.is_some_and(|at| stored_time::is_ahead(at, now)) {
             last = stored_time::last_by(tables, pid, now - delay).map_or(last, |due| due.clamp(last, tail.offset));

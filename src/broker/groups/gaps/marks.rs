@@ -27,7 +27,7 @@ impl Forgotten {
 }
 
 fn recorded_limit(tables: &Tables, tenant: TenantId, group: &str) -> Timestamp {
-    mark_horizon::find(tables, tenant, group).map_or(Timestamp::MIN, |at| at.saturating_add(1))
+    mark_horizon::find(tables, tenant, group).map_or(Timestamp::MIN, Timestamp::next)
 }
 
 /// Releases before 0.6.0 have deleted the oldest marks of all groups without a record, by default after 30 days.

@@ -11,10 +11,11 @@ use crate::tables::groups::{event_type, subscription};
 use crate::tables::queues::queue::Queue;
 use queen_core::events::{StartAt, Subscriber};
 use queen_core::names::cut;
+use queen_core::types::Micros;
 use std::collections::BTreeSet;
 
 /// Services whose first starts lie within so many microseconds of the first event belong to one deployment.
-const FIRST_DEPLOYMENT: i64 = 3_600_000_000;
+const FIRST_DEPLOYMENT: Micros = Micros::from_hours(1);
 
 /// A line for the log of that process.
 pub enum Line {

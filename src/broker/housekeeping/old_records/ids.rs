@@ -11,6 +11,7 @@ use crate::tables::outcomes::kept_outcome;
 use crate::tables::produce::job_alias::{self, CHECK_INTERVAL};
 use queen_core::id;
 use queen_core::jobs::lifecycle::Stage;
+use queen_core::types::Micros;
 
 /// Number of jobs that one call looks up.
 const BATCH: usize = 100;
@@ -26,7 +27,7 @@ pub fn aliases() -> Deleted {
         let report = job_outcome::for_flow(&tables, &Job::new(alias.tenant, &alias.queue, alias.leads_to, None));
         if !report.is_ok_and(|report| matches!(report.stage, Stage::Unknown)) {
             // The pause doubles, because a queue may keep its jobs for ever.
-            let age = id::time_of(alias.message_id).map_or(0, |at| now - at);
+            let age = id::time_of(alias.message_id).map_or(Micros::ZERO, |at| now - at);
             alias.check_at = now + age.max(CHECK_INTERVAL);
             alias.insert(&tables);
             deleted.rows -= 1;

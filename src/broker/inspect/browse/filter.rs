@@ -35,10 +35,10 @@ impl MessageFilter<'_> {
     /// Returns a partition's newest selected segment that was stored at or before the time `latest`.
     pub(super) fn last_segment(&self, tables: &Tables, pid: PartitionNo, latest: Timestamp) -> Option<Head> {
         let (bound_time, bound_pid) = self.upper_bound();
-        let latest = latest.min(if pid < bound_pid { bound_time } else { bound_time.saturating_sub(1) });
+        let latest = latest.min(if pid < bound_pid { bound_time } else { bound_time.previous() });
         let (mut segment, _) = segment::last(tables, pid, Visibility::CommittedNow)?;
         if segment.created_at > latest {
-            segment = segment::at_or_before(tables, pid, segment::first_since(tables, pid, latest + 1)? - 1)?;
+            segment = segment::at_or_before(tables, pid, segment::first_since(tables, pid, latest.next())? - 1)?;
         }
         if let Some(after) = self.after.filter(|after| (after.created_at, after.pid) == (segment.created_at, pid)) {
             segment.end = segment.end.min(after.offset - 1);

@@ -3,7 +3,7 @@
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::tables::storage::segment;
-use queen_core::types::Timestamp;
+use queen_core::types::{Micros, Timestamp};
 use std::ops::RangeInclusive;
 
 /// The pending messages of a group in one partition.
@@ -70,8 +70,8 @@ impl Due {
             due.messages += messages;
         }
         let first = (progress.upto + 1).max(stored.first);
-        let delay = i64::from(queue.options.hold_seconds()) * 1_000_000;
-        let delayed = (delay > 0 && first <= stored.last)
+        let delay = Micros::from_seconds(queue.options.hold_seconds().into());
+        let delayed = (delay > Micros::ZERO && first <= stored.last)
             .then(|| segment::first_since(tables, stored.pid, now - delay))
             .flatten();
         let end = delayed.map_or(stored.last + 1, |offset| offset.min(stored.last + 1));

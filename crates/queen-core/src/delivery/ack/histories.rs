@@ -2,11 +2,11 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Release, Retry};
 use super::*;
-use crate::types::{LeaseId, Timestamp};
+use crate::types::{LeaseId, Micros, Timestamp};
 use proptest::prelude::*;
 
-const NOW: Timestamp = 1_000;
-const LEASE_ID: LeaseId = 77;
+const NOW: Timestamp = Timestamp::new(1_000);
+const LEASE_ID: LeaseId = LeaseId::new(77);
 
 /// Applies the rules of [`settle`] message by message, which is simple but slow. The last result is the number of
 /// earlier failures of the message that has failed.
@@ -116,7 +116,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         (1i64..6, prop::bool::weighted(0.2)).prop_map(|(size, lease_expired)| Step::Pop { size, lease_expired }),
         (
-            prop_oneof![2 => Just(Some(LEASE_ID)), 1 => Just(None), 1 => Just(Some(78))],
+            prop_oneof![2 => Just(Some(LEASE_ID)), 1 => Just(None), 1 => Just(Some(LeaseId::new(78)))],
             proptest::collection::vec(any_acknowledgment(), 0..6)
         )
             .prop_map(|(lease_id, acks)| Step::Ack { lease_id, acks }),
@@ -139,7 +139,7 @@ proptest! {
                     cursor.lease = Some(Lease {
                         id: LEASE_ID,
                         batch_end: cursor.committed + size,
-                        expires_at: if lease_expired { NOW } else { NOW + 1 },
+                        expires_at: if lease_expired { NOW } else { NOW + Micros::new(1) },
                     });
                 }
                 Step::Ack { lease_id, mut acks } => {
@@ -174,7 +174,7 @@ proptest! {
         let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting, narrowing };
         let cursor = Cursor { committed, lease, retries };
         let ack = Acknowledgment { position: AckedOffset::At(at), status };
-        let settled = settle(&cursor, Some(LEASE_ID), now, &[ack], &policy);
+        let settled = settle(&cursor, Some(LEASE_ID), Timestamp::new(now), &[ack], &policy);
         prop_assert!(settled.cursor.committed >= committed);
     }
 }

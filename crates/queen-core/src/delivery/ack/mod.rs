@@ -5,7 +5,7 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
-use crate::types::{LeaseId, Timestamp};
+use crate::types::{LeaseId, Micros, Timestamp};
 pub use counting::{Counting, RetryRequest, Subscribers};
 use narrowing::{Clue, FailedLease};
 pub use narrowing::{Elsewhere, Narrowing, NextLease};
@@ -367,8 +367,8 @@ impl Settlement {
 
     /// Returns the delay that applies, given the consumer's. A free retry always has one, which puts its partition behind
     /// the others that wait. Otherwise its next pop would look like a first delivery, and keep its place in line.
-    pub fn delay(&self, chosen: Option<i64>) -> Option<i64> {
-        chosen.or(self.returned.filter(|one| one.is_retried).map(|_| 0))
+    pub fn delay(&self, chosen: Option<Micros>) -> Option<Micros> {
+        chosen.or(self.returned.filter(|one| one.is_retried).map(|_| Micros::ZERO))
     }
 
     /// Ends the count of failures if the call has settled their message, which is at `failing`. [`settle`] cannot tell that

@@ -4,7 +4,7 @@
 
 use crate::failure::classify::Class;
 use crate::options::{Backoff, QueueOptions};
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
 /// Reasons of failures after which delivering the message again cannot help.
 pub const NON_RETRYABLE_REASONS: [&str; 4] = ["fatal", "no_handler", "decode_error", "malformed_envelope"];
@@ -78,8 +78,8 @@ impl RetryTiming {
     /// Returns whether a failure at the time `now` is final, because the message's first failure, at the time
     /// `failing_since`, was too long ago. `now` and `failing_since` are in microseconds.
     pub fn is_out_of_time(&self, failing_since: Option<Timestamp>, now: Timestamp) -> bool {
-        let elapsed = failing_since.map_or(0, |since| now.saturating_since(since));
-        self.max_elapsed > 0 && elapsed >= self.max_elapsed.saturating_mul(1_000_000)
+        let elapsed = failing_since.map_or(Micros::ZERO, |since| now.saturating_since(since));
+        self.max_elapsed > 0 && elapsed >= Micros::from_seconds(self.max_elapsed)
     }
 }
 

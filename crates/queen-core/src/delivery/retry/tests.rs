@@ -1,6 +1,7 @@
 //! Tests of the timing of retries.
 
 use super::*;
+use crate::types::Timestamp;
 use proptest::prelude::*;
 
 const EXPONENTIAL: RetryTiming =
@@ -43,11 +44,11 @@ fn pause_never_overflows() {
 #[test]
 fn failures_are_out_of_time_after_max_elapsed_seconds() {
     let bounded = RetryTiming { max_elapsed: 2, ..EXPONENTIAL };
-    assert!(!bounded.is_out_of_time(None, i64::MAX));
-    assert!(!bounded.is_out_of_time(Some(1_000_000), 2_999_999));
-    assert!(bounded.is_out_of_time(Some(1_000_000), 3_000_000));
-    assert!(!EXPONENTIAL.is_out_of_time(Some(0), i64::MAX));
-    assert!(!bounded.is_out_of_time(Some(i64::MAX), i64::MIN));
+    assert!(!bounded.is_out_of_time(None, Timestamp::new(i64::MAX)));
+    assert!(!bounded.is_out_of_time(Some(Timestamp::new(1_000_000)), Timestamp::new(2_999_999)));
+    assert!(bounded.is_out_of_time(Some(Timestamp::new(1_000_000)), Timestamp::new(3_000_000)));
+    assert!(!EXPONENTIAL.is_out_of_time(Some(Timestamp::new(0)), Timestamp::new(i64::MAX)));
+    assert!(!bounded.is_out_of_time(Some(Timestamp::new(i64::MAX)), Timestamp::new(i64::MIN)));
 }
 
 #[test]

@@ -14,9 +14,9 @@ struct Scene {
 }
 
 fn matching(runs: &[Run], of: &Subject) -> Vec<(String, Report)> {
-    let runs = runs
-        .iter()
-        .filter(|(id, group, _)| *id == of.message_id && of.group.as_deref().is_none_or(|name| name == *group));
+    let runs = runs.iter().filter(|(id, group, _)| {
+        MessageId::new(*id) == of.message_id && of.group.as_deref().is_none_or(|name| name == *group)
+    });
     runs.map(|(_, group, report)| ((*group).to_owned(), report.clone())).collect()
 }
 
@@ -35,12 +35,12 @@ impl Evidence for Scene {
     }
 
     fn successor(&self, message: &Subject, _: Option<&str>) -> Result<Option<Subject>> {
-        let is_replayed = message.message_id == 1 && message.group.as_deref() == self.replayed_for;
-        Ok(is_replayed.then(|| Subject { message_id: 2, ..message.clone() }))
+        let is_replayed = message.message_id == MessageId::new(1) && message.group.as_deref() == self.replayed_for;
+        Ok(is_replayed.then(|| Subject { message_id: MessageId::new(2), ..message.clone() }))
     }
 
-    fn replays_in_queue(&self, _: &Subject) -> Vec<u128> {
-        self.replayed_for.map(|_| 2).into_iter().collect()
+    fn replays_in_queue(&self, _: &Subject) -> Vec<MessageId> {
+        self.replayed_for.map(|_| MessageId::new(2)).into_iter().collect()
     }
 }
 
@@ -60,7 +60,7 @@ fn returned(result: &str) -> Report {
 fn only_a_flow_accepts_the_replay_of_another_group() {
     let present = ["g", "h"].into_iter().flat_map(|group| [(1, group, ended(Dead)), (2, group, ended(Completed))]);
     let scene = Scene { present: present.collect(), replayed_for: Some("g"), ..Scene::default() };
-    let outcome = |asker| of_job(&scene, &message(1), asker).unwrap().outcome();
+    let outcome = |asker| of_job(&scene, &message(MessageId::new(1)), asker).unwrap().outcome();
     assert_eq!([Asker::Producer, Asker::Flow].map(outcome), [Some(Dead), Some(Completed)]);
 }
 
@@ -71,7 +71,7 @@ fn the_death_in_a_dropped_group_stands_until_another_group_handles_its_replay() 
     {
         let present = vec![(1, "g", ended(Completed)), (2, "g", Report::at(replay))];
         let scene = Scene { present, kept: vec![(1, "dropped", ended(Dead))], replayed_for: Some("dropped") };
-        assert_eq!(to_count(&scene, &message(1), Completed).unwrap(), expected);
+        assert_eq!(to_count(&scene, &message(MessageId::new(1)), Completed).unwrap(), expected);
     }
 }
 
@@ -82,7 +82,8 @@ fn only_another_result_replaces_that_of_a_counted_member() {
         for first_completed in [1, 2] {
             let present = vec![(1, "g", second_reading.clone())];
             let scene = Scene { present, kept: vec![(first_completed, "g", returned("7"))], ..Scene::default() };
-            let report = of_member(&scene, &message(1), &[message(2)], Some(Completed)).unwrap();
+            let report =
+                of_member(&scene, &message(MessageId::new(1)), &[message(MessageId::new(2))], Some(Completed)).unwrap();
             assert_eq!((report.outcome(), report.result.as_deref()), (Some(Completed), Some(expected)));
         }
     }

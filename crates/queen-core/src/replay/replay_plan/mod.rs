@@ -15,14 +15,14 @@ pub use pace::Pace;
 use crate::error::{Error, ErrorKind};
 use crate::id;
 use crate::replay::actor_name::is_same_person;
-use crate::types::{PlanId, TenantId, Timestamp};
+use crate::types::{Micros, PlanId, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
 
 /// Interval in which a plan checks whether consumers have processed its canary (the first messages of the plan), in
 /// microseconds.
-const CANARY_CHECK_INTERVAL: i64 = 1_000_000;
+const CANARY_CHECK_INTERVAL: Micros = Micros::from_seconds(1);
 /// Outcomes of messages in the canary that prevent the plan from replaying the other messages by itself.
 const UNCLEAN_OUTCOMES: [&str; 5] = ["failed", "refused", "remaining", "failedAgain", "stillPending"];
 

@@ -1,17 +1,17 @@
 //! Limits how fast a replay plan replays messages.
 
-use crate::types::Timestamp;
+use crate::types::{Micros, Timestamp};
 
-const SECOND: i64 = 1_000_000;
+const SECOND: Micros = Micros::from_seconds(1);
 /// Minimum time between the starts of two batches. Messages are replayed in batches, so that not every message needs a
 /// commit.
-const BATCH_INTERVAL: i64 = SECOND / 50;
+const BATCH_INTERVAL: Micros = Micros::from_millis(20);
 /// Maximum size of a batch, as the time in which its messages would be replayed at the plan's rate.
-const MAX_BATCH_TIME: i64 = SECOND / 10;
+const MAX_BATCH_TIME: Micros = Micros::from_millis(100);
 /// Factor by which a plan that is late may exceed its rate until it has caught up.
 const CATCH_UP_FACTOR: f64 = 1.06;
 /// Maximum delay on which a late plan catches up. After a longer interruption, a plan continues at its normal rate.
-const MAX_DELAY: i64 = 10 * SECOND;
+const MAX_DELAY: Micros = Micros::from_seconds(10);
 
 /// The pace of a replay plan. At the rate r, the plan replays a message every 1 / r seconds.
 #[derive(Clone, PartialEq, Debug)]
@@ -57,7 +57,7 @@ impl Pace {
 
     /// Returns the length of the period in which the number of messages is limited: one second, or the time of 10
     /// messages if that is longer.
-    fn window(&self) -> i64 {
+    fn window(&self) -> Micros {
         SECOND.max(self.time_of(10.0))
     }
 
@@ -75,11 +75,11 @@ impl Pace {
         full.map_or(Timestamp::MIN, |(at, _)| *at + self.window())
     }
 
-    fn messages_in(&self, time: i64) -> f64 {
-        self.rate * time as f64 / SECOND as f64
+    fn messages_in(&self, time: Micros) -> f64 {
+        self.rate * time.raw() as f64 / SECOND.raw() as f64
     }
 
-    fn time_of(&self, messages: f64) -> i64 {
-        (messages / self.rate * SECOND as f64).round() as i64
+    fn time_of(&self, messages: f64) -> Micros {
+        Micros::new((messages / self.rate * SECOND.raw() as f64).round() as i64)
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the rules of replay plans.
 
 use super::*;
-use crate::types::Timestamp;
+use crate::types::{PlanId, TenantId, Timestamp};
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -9,8 +9,8 @@ const SECOND: i64 = 1_000_000;
 
 fn plan(state: State, size: i32, canary: i32, rate: f64) -> Plan {
     Plan {
-        id: 7,
-        tenant: 1,
+        id: PlanId::new(7),
+        tenant: TenantId::new(1),
         to_queue: None,
         to_partition: None,
         group_queues: Vec::new(),
@@ -19,12 +19,12 @@ fn plan(state: State, size: i32, canary: i32, rate: f64) -> Plan {
         approved_by: None,
         started_by: None,
         is_repair: false,
-        expires_at: 1_000_000 * SECOND,
+        expires_at: Timestamp::new(1_000_000 * SECOND),
         size,
         canary,
         is_widened: canary == 0,
         handled: 0,
-        pace: Pace { rate, due_at: 0, next_at: 0, recent: Vec::new() },
+        pace: Pace { rate, due_at: Timestamp::new(0), next_at: Timestamp::new(0), recent: Vec::new() },
     }
 }
 
@@ -40,7 +40,7 @@ fn take(plan: &mut Plan, step: Step, actor: &str, now: Timestamp) -> Result<(), 
 
 fn running(size: i32, canary: i32, rate: f64) -> Plan {
     let mut plan = plan(State::Planned, size, canary, rate);
-    take(&mut plan, Step::Run, "ada", 0).unwrap();
+    take(&mut plan, Step::Run, "ada", Timestamp::new(0)).unwrap();
     plan
 }
 
@@ -67,7 +67,7 @@ fn each_state_allows_only_its_steps() {
             let mut plan = plan(state, 3, 1, 10.0);
             let refusal = if state == Expired { ErrorKind::PlanExpired } else { ErrorKind::PlanState };
             let expected = allowed.iter().find(|(s, _)| *s == step).map(|(_, next)| *next).ok_or(refusal);
-            let result = take(&mut plan, step, "bob", 0).map(|()| plan.state).map_err(|e| e.kind);
+            let result = take(&mut plan, step, "bob", Timestamp::new(0)).map(|()| plan.state).map_err(|e| e.kind);
             assert_eq!(result, expected, "{step:?} of a plan that is {state:?}");
         }
     }
@@ -79,9 +79,9 @@ fn late_plans_can_only_be_paused_and_cancelled() {
     for state in [State::Planned, State::Approved, State::Running, State::Paused, State::CanaryDone, State::Done] {
         for step in STEPS {
             let mut late = plan(state, 3, 1, 10.0);
-            late.expires_at = SECOND;
-            let is_allowed = take(&mut late.clone(), step, "bob", SECOND - 1).is_ok();
-            let is_allowed_late = take(&mut late, step, "bob", SECOND).is_ok();
+            late.expires_at = Timestamp::new(SECOND);
+            let is_allowed = take(&mut late.clone(), step, "bob", Timestamp::new(SECOND - 1)).is_ok();
+            let is_allowed_late = take(&mut late, step, "bob", Timestamp::new(SECOND)).is_ok();
             assert_eq!(is_allowed_late, is_allowed && !step.needs_valid_plan(), "{step:?} of a plan that is {state:?}");
         }
     }
@@ -90,22 +90,23 @@ fn late_plans_can_only_be_paused_and_cancelled() {
 #[test]
 fn only_another_person_can_approve_a_plan() {
     let mut plan = plan(State::Planned, 3, 1, 10.0);
-    assert_eq!(take(&mut plan, Step::Approve, " ADA", 0).unwrap_err().kind, ErrorKind::OwnPlan);
-    assert_eq!(take(&mut plan, Step::Approve, "bob", 0), Ok(()));
+    assert_eq!(take(&mut plan, Step::Approve, " ADA", Timestamp::new(0)).unwrap_err().kind, ErrorKind::OwnPlan);
+    assert_eq!(take(&mut plan, Step::Approve, "bob", Timestamp::new(0)), Ok(()));
 }
 
 #[test]
 fn repair_plans_cannot_be_run() {
     let mut plan = plan(State::Approved, 1, 0, 10.0);
     plan.is_repair = true;
-    assert_eq!(take(&mut plan, Step::Run, "bob", 0).unwrap_err().kind, ErrorKind::PlanState);
-    assert_eq!(take(&mut plan, Step::Repair, "bob", 0), Ok(()));
+    assert_eq!(take(&mut plan, Step::Run, "bob", Timestamp::new(0)).unwrap_err().kind, ErrorKind::PlanState);
+    assert_eq!(take(&mut plan, Step::Repair, "bob", Timestamp::new(0)), Ok(()));
 }
 
 #[test]
 fn changed_and_unapproved_plans_are_refused() {
-    let refusal =
-        |step, contents| plan(State::Planned, 3, 1, 10.0).apply(step, "bob", 0, || contents).err().map(|e| e.kind);
+    let refusal = |step, contents| {
+        plan(State::Planned, 3, 1, 10.0).apply(step, "bob", Timestamp::new(0), || contents).err().map(|e| e.kind)
+    };
     for step in [Step::Approve, Step::Run] {
         assert_eq!(refusal(step, Contents { max_size: 2, ..valid(3) }), Some(ErrorKind::PlanTooLarge));
         assert_eq!(refusal(step, Contents { has_same_digest: false, ..valid(3) }), Some(ErrorKind::PlanAltered));
@@ -115,7 +116,10 @@ fn changed_and_unapproved_plans_are_refused() {
     assert_eq!(refusal(Step::Approve, Contents { needs_approval: true, ..valid(3) }), None);
     assert_eq!(refusal(Step::Run, Contents { needs_approval: true, ..valid(3) }), Some(ErrorKind::ApprovalRequired));
     let mut approved = Plan { approved_by: Some("bob".to_owned()), ..plan(State::Approved, 3, 1, 10.0) };
-    assert_eq!(approved.apply(Step::Run, "ada", 0, || Contents { needs_approval: true, ..valid(3) }), Ok(()));
+    assert_eq!(
+        approved.apply(Step::Run, "ada", Timestamp::new(0), || Contents { needs_approval: true, ..valid(3) }),
+        Ok(())
+    );
 }
 
 #[test]
@@ -125,18 +129,18 @@ fn a_plan_widens_by_itself_once_its_canary_is_processed() {
     for outcome in UNCLEAN_OUTCOMES {
         let mut canary = clean.clone();
         canary[outcome] = 1.into();
-        plan.check_canary(&canary, 0);
-        assert_eq!((plan.state, plan.pace.next_at), (State::CanaryDone, SECOND), "{outcome}");
+        plan.check_canary(&canary, Timestamp::new(0));
+        assert_eq!((plan.state, plan.pace.next_at), (State::CanaryDone, Timestamp::new(SECOND)), "{outcome}");
     }
-    plan.check_canary(&clean, SECOND);
+    plan.check_canary(&clean, Timestamp::new(SECOND));
     assert_eq!((plan.state, plan.is_widened), (State::Running, true));
 }
 
 #[test]
 fn an_empty_plan_ends_with_its_first_batch() {
     let mut plan = running(0, 0, 10.0);
-    assert_eq!(plan.batch_size(0), 0);
-    plan.finish_batch(0, 0, 0);
+    assert_eq!(plan.batch_size(Timestamp::new(0)), 0);
+    plan.finish_batch(0, Timestamp::new(0), Timestamp::new(0));
     assert_eq!(plan.state, State::Done);
 }
 
@@ -155,12 +159,12 @@ fn run(rate: f64, timing: &[(i64, i64)]) -> Vec<Batch> {
     let mut now = 0;
     let mut batches = Vec::new();
     for (delay, duration) in timing {
-        assert!(plan.pace.next_at == 0 || plan.batch_size(plan.pace.next_at - 1) == 0);
+        assert!(plan.pace.next_at == Timestamp::new(0) || plan.batch_size(plan.pace.next_at.previous()) == 0);
         assert!(plan.batch_size(plan.pace.next_at) >= 1, "{plan:?}");
-        now = plan.pace.next_at.max(now) + delay;
-        let size = plan.batch_size(now);
+        now = plan.pace.next_at.raw().max(now) + delay;
+        let size = plan.batch_size(Timestamp::new(now));
         batches.push((now, size));
-        plan.finish_batch(size, now, now + duration);
+        plan.finish_batch(size, Timestamp::new(now), Timestamp::new(now + duration));
         now += duration;
     }
     batches
@@ -208,8 +212,8 @@ proptest! {
     #[test]
     fn a_plan_catches_up_on_ten_seconds_at_most(rate in 1.0f64..1000.0, delay in 0i64..10_000 * SECOND) {
         let mut plan = running(i32::MAX, 0, rate);
-        plan.finish_batch(plan.batch_size(delay), delay, delay);
-        prop_assert!(delay - plan.pace.due_at <= 10 * SECOND);
+        plan.finish_batch(plan.batch_size(Timestamp::new(delay)), Timestamp::new(delay), Timestamp::new(delay));
+        prop_assert!(delay - plan.pace.due_at.raw() <= 10 * SECOND);
     }
 
     #[test]
@@ -217,10 +221,10 @@ proptest! {
         let mut plan = running(i32::MAX, 0, rate);
         let mut now = 0;
         for pause in pauses {
-            plan.finish_batch(plan.batch_size(now), now, now);
-            take(&mut plan, Step::Pause, "ada", now).unwrap();
+            plan.finish_batch(plan.batch_size(Timestamp::new(now)), Timestamp::new(now), Timestamp::new(now));
+            take(&mut plan, Step::Pause, "ada", Timestamp::new(now)).unwrap();
             now += pause;
-            take(&mut plan, Step::Resume, "ada", now).unwrap();
+            take(&mut plan, Step::Resume, "ada", Timestamp::new(now)).unwrap();
         }
         prop_assert!(f64::from(plan.handled) <= rate * now as f64 / SECOND as f64 + 1.0);
     }

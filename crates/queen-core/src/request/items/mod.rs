@@ -2,7 +2,7 @@
 
 use crate::names;
 use crate::payload::{PayloadError, raw};
-use crate::types::{FlowId, TraceId};
+use crate::types::{FlowId, Micros, TraceId};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
@@ -78,7 +78,7 @@ pub fn parse_http_items(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PushOptions<'a> {
     /// The delay in microseconds. One beyond the range of the type is cut to it.
-    pub delay: Option<i64>,
+    pub delay: Option<Micros>,
     /// The time at which the message is stored.
     pub deliver_at: Option<Cow<'a, str>>,
     /// Name of the timer.
@@ -192,7 +192,7 @@ fn push_options(index: usize, fields: [Option<&str>; 6]) -> Result<PushOptions<'
     Ok(PushOptions {
         checks_job_type,
         flow_id,
-        delay: seconds.map(|seconds| (seconds * 1e6).round() as i64),
+        delay: seconds.map(|seconds| Micros::new((seconds * 1e6).round() as i64)),
         deliver_at: optional_text(index, deliver_at, "deliverAt must be a string")?,
         timer_key: optional_text(index, timer_key, "timerKey must be a string")?,
         unique_until: optional_text(index, unique_until, "uniqueUntil must be a string")?,

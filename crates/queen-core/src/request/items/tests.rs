@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error::ErrorKind;
+use crate::types::TraceId;
 
 fn one(json: &str) -> PushItem<'_> {
     let mut items = parse_push_items(json).unwrap();
@@ -20,7 +21,7 @@ fn all_keys_are_read() {
     assert_eq!((&*item.queue, &*item.partition), ("q", "p"));
     assert_eq!(item.payload, r#"{"a" : 1.50,"a":2}"#);
     assert_eq!(item.transaction_id.as_deref(), Some("t"));
-    assert_eq!(item.trace_id, Some(0x0190_aaaa_0000_7000_8000_0000_0000_000f));
+    assert_eq!(item.trace_id, Some(TraceId::new(0x0190_aaaa_0000_7000_8000_0000_0000_000f)));
     assert_eq!(item.headers, Some(r#"{"h": 1}"#));
     assert!(matches!(item.queue, Cow::Borrowed(_)));
     assert!(matches!(item.transaction_id, Some(Cow::Borrowed(_))));

@@ -2,6 +2,7 @@ use super::Counting::{PerBatch, PerMessage};
 use super::*;
 use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, FreeRetry, NonRetryable, Release, Retry};
 use crate::delivery::ack::{AckedOffset, Acknowledgment, DeliveryCounts, Lease, Settlement, first_failure, settle};
+use crate::types::{LeaseId, Micros, Timestamp};
 
 const POLICY: FailurePolicy =
     FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: PerMessage, narrowing: None };
@@ -10,7 +11,11 @@ const CONFLATING: FailurePolicy = FailurePolicy { conflating: true, ..POLICY };
 
 /// Has leased the messages 1 to 4.
 fn cursor(retries: i32) -> Cursor {
-    Cursor { committed: 0, lease: Some(Lease { id: 7, batch_end: 4, expires_at: 1 }), retries }
+    Cursor {
+        committed: 0,
+        lease: Some(Lease { id: LeaseId::new(7), batch_end: 4, expires_at: Timestamp::new(1) }),
+        retries,
+    }
 }
 
 fn acknowledgments(reports: &[(i64, Status)]) -> Vec<Acknowledgment> {
@@ -18,7 +23,7 @@ fn acknowledgments(reports: &[(i64, Status)]) -> Vec<Acknowledgment> {
 }
 
 fn report(retries: i32, reports: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
-    settle(&cursor(retries), Some(7), 0, &acknowledgments(reports), &policy)
+    settle(&cursor(retries), Some(LeaseId::new(7)), Timestamp::new(0), &acknowledgments(reports), &policy)
 }
 
 /// Returns the deliveries of the unsettled messages, each of which had two before the call.
@@ -57,10 +62,10 @@ fn a_failure_behind_a_completion_is_judged_as_the_first() {
 
 #[test]
 fn the_time_of_the_first_failure_goes_with_its_count() {
-    let since = |reports: &[_]| report(1, reports, POLICY).failing_since(Some(5), 9);
-    assert_eq!(since(&[(1, Failed)]), Some(5));
-    assert_eq!(since(&[(1, Release)]), Some(5));
-    assert_eq!(since(&[(1, Completed), (2, Failed)]), Some(9));
+    let since = |reports: &[_]| report(1, reports, POLICY).failing_since(Some(Timestamp::new(5)), Timestamp::new(9));
+    assert_eq!(since(&[(1, Failed)]), Some(Timestamp::new(5)));
+    assert_eq!(since(&[(1, Release)]), Some(Timestamp::new(5)));
+    assert_eq!(since(&[(1, Completed), (2, Failed)]), Some(Timestamp::new(9)));
     assert_eq!(since(&[(1, Completed)]), None);
 }
 
@@ -95,9 +100,9 @@ fn a_release_and_a_retry_apply_to_the_whole_lease() {
 
 #[test]
 fn a_key_gives_up_its_turn_after_a_free_retry() {
-    let yields = |status| report(0, &[(1, status)], POLICY).delay(None) == Some(0);
+    let yields = |status| report(0, &[(1, status)], POLICY).delay(None) == Some(Micros::new(0));
     assert_eq!([FreeRetry, Release, Retry, Failed, Completed].map(yields), [true, false, false, false, false]);
-    assert_eq!(report(0, &[(1, FreeRetry)], POLICY).delay(Some(9)), Some(9));
+    assert_eq!(report(0, &[(1, FreeRetry)], POLICY).delay(Some(Micros::new(9))), Some(Micros::new(9)));
     assert_eq!(report(0, &[(4, Release)], CONFLATING).delay(None), None);
 }
 

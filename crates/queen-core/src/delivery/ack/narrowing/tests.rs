@@ -2,6 +2,7 @@ use super::NextLease::{Alone, AtMost};
 use super::*;
 use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, NonRetryable, Release};
 use crate::delivery::ack::{AckedOffset, Acknowledgment, Cursor, FailurePolicy, Lease, Settlement, settle};
+use crate::types::{LeaseId, Timestamp};
 
 const WHOLE: NextLease = NextLease::WHOLE;
 
@@ -37,9 +38,15 @@ impl Group {
     /// Leases the messages up to `last`, and reports on them.
     fn report(&mut self, last: i64, reports: &[(i64, Status)]) -> Settlement {
         self.counts.record(self.cursor.committed + 1, last);
-        self.cursor.lease = Some(Lease { id: 7, batch_end: last, expires_at: 1 });
+        self.cursor.lease = Some(Lease { id: LeaseId::new(7), batch_end: last, expires_at: Timestamp::new(1) });
         let ack = |&(offset, status): &(i64, Status)| Acknowledgment { position: AckedOffset::At(offset), status };
-        let settlement = settle(&self.cursor, Some(7), 0, &Vec::from_iter(reports.iter().map(ack)), &self.policy);
+        let settlement = settle(
+            &self.cursor,
+            Some(LeaseId::new(7)),
+            Timestamp::new(0),
+            &Vec::from_iter(reports.iter().map(ack)),
+            &self.policy,
+        );
         self.counts.advance(settlement.cursor.committed);
         settlement.update_counts(&mut self.counts);
         self.counts = DeliveryCounts::from_bytes(&self.counts.to_bytes());
