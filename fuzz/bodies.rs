@@ -7,7 +7,7 @@ use queen_core::input::{self, duration, number, text, time};
 use queen_core::options::{Mode, QueueOptions};
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
 use queen_core::segment::{EncodeOptions, NewFrame, Segment, encode, frame};
-use queen_core::types::MessageId;
+use queen_core::types::{MessageId, Offset};
 use queen_core::{id, jsonb, names, payload, request};
 
 /// Reads any bytes as a segment. Reading all frames and reading a single one must give the same result.
@@ -123,7 +123,7 @@ pub fn names(data: &[u8]) {
         assert_eq!(again, Ok(options));
     }
     let mut deliveries = DeliveryCounts::from_bytes(data);
-    deliveries.record(3, 9);
+    deliveries.record(Offset::new(3), Offset::new(9));
     assert_eq!(DeliveryCounts::from_bytes(&deliveries.to_bytes()), deliveries);
 }
 

@@ -13,7 +13,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{blocked_key, dead_letter};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
-use queen_core::types::DeadLetterId;
+use queen_core::types::{DeadLetterId, Offset};
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
@@ -96,7 +96,7 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         partition: &'a str,
         partition_id: String,
         consumer_group: &'a str,
-        offset: i64,
+        offset: Offset,
         message_id: String,
         transaction_id: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]

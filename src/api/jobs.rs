@@ -16,7 +16,7 @@ use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
-use queen_core::types::{MessageId, PartitionId, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionId, Timestamp};
 
 arguments! {
     pub struct RunNowArguments<'a> {
@@ -46,7 +46,7 @@ pub fn locate_message(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
     if let Some(queue) = queue::find(&tables, settings::tenant()?, args.queue)?
         && let Some((partition, offset)) = find_message::in_queue(&tables, queue.qid, args.message_id)?
     {
-        rows.put(&[partition.id.into(), Value::Int8(offset)]);
+        rows.put(&[partition.id.into(), offset.into()]);
     }
     rows.done()
 }
@@ -72,7 +72,7 @@ arguments! {
         of_group: Option<&'a str>,
         of_partition: Option<PartitionId>,
         of_state: Option<&'a str>,
-        at_offset: Option<i64>,
+        at_offset: Option<Offset>,
         from_micros: Option<i64>,
         max_rows: Option<i32>,
     }
@@ -103,8 +103,8 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
             partition.id.into(),
             group.gid.into(),
             partition.pid.into(),
-            Value::Int8(delivery.first),
-            Value::Int8(delivery.last),
+            delivery.first.into(),
+            delivery.last.into(),
             Value::Int4(delivery.attempts),
             Value::Int4(delivery.failures),
             Value::opt_time(delivery.failing_since),

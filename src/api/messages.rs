@@ -18,7 +18,7 @@ use crate::tables::queues::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::list_place::ListPlace;
 use queen_core::names;
-use queen_core::types::{PartitionId, Timestamp};
+use queen_core::types::{Offset, PartitionId, Timestamp};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
@@ -123,7 +123,7 @@ fn columns<'v>(
         Value::Text(&message.queue.name),
         Value::Text(&partition.name),
         partition.id.into(),
-        Value::Int8(message.offset),
+        message.offset.into(),
         frame.id.into(),
         Value::Text(message.transaction_id),
         payload,
@@ -134,7 +134,7 @@ fn columns<'v>(
         Value::Time(segment.created_at),
         Value::Text(message.status.as_str()),
         Value::Bool(content.is_encrypted),
-        Value::Int8(segment.base),
+        segment.base.into(),
         Value::Int8(content.payload_bytes as i64),
         Value::Bool(content.is_redacted),
         Value::Text(cursor),
@@ -248,14 +248,14 @@ pub fn message(call: &Call, args: MessageArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct ReadArguments {
         partition_id: PartitionId,
-        from_offset: i64,
+        from_offset: Offset,
         max_rows: Option<i32>,
     }
 }
 
 pub fn read(call: &Call, args: ReadArguments) -> Result<Datum> {
     let ReadArguments { partition_id, from_offset, .. } = args;
-    if from_offset < 0 {
+    if from_offset < Offset::FIRST {
         return Err(error(ErrorKind::InvalidArgument, format!("from_offset must not be negative, got {from_offset}")));
     }
     let max_rows = arguments::not_negative(args.max_rows, "max_rows", 100)? as usize;
@@ -270,7 +270,7 @@ pub fn read(call: &Call, args: ReadArguments) -> Result<Datum> {
 arguments! {
     pub struct Addresses {
         partition_ids: Vec<PartitionId>,
-        offsets: Vec<i64>,
+        offsets: Vec<Offset>,
         redacted: Option<bool>,
         payload_chars: Option<i32>,
     }
@@ -280,7 +280,7 @@ pub fn messages_at(call: &Call, (args, payloads): (Addresses, PayloadArguments))
     if args.partition_ids.len() != args.offsets.len() {
         return Err(error(ErrorKind::InvalidArgument, "partition_ids and offsets must have the same length"));
     }
-    let addresses: Vec<(PartitionId, i64)> = args.partition_ids.into_iter().zip(args.offsets).collect();
+    let addresses: Vec<(PartitionId, Offset)> = args.partition_ids.into_iter().zip(args.offsets).collect();
     let (mut payloads, reader) = (Payloads::new(&payloads)?, ContentReader::new(args.redacted, args.payload_chars)?);
     let mut rows = call.rows();
     browse::at(&Tables::default(), settings::tenant()?, &addresses, |message| {

@@ -16,7 +16,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::Status;
 use queen_core::jobs::outcome::JobResult;
 use queen_core::request::{self, AckItem};
-use queen_core::types::{LeaseId, MessageId, PartitionId};
+use queen_core::types::{LeaseId, MessageId, Offset, PartitionId};
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -123,7 +123,7 @@ pub fn fail_once(call: &Call, args: FailArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct OriginalArguments {
         partition_id: PartitionId,
-        offset: i64,
+        offset: Offset,
     }
 }
 

@@ -27,7 +27,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
-use queen_core::types::{GroupNo, LeaseId, MessageId, PartitionId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, MessageId, Offset, PartitionId, PartitionNo};
 use std::time::Duration;
 
 fn job(queue: &str, message_id: MessageId, group: Option<&str>) -> Result<Job> {
@@ -127,7 +127,7 @@ pub fn set_progress(call: &Call, args: ProgressArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct PlaceArguments {
         partition_id: Option<PartitionId>,
-        at_offset: Option<i64>,
+        at_offset: Option<Offset>,
     }
 }
 
@@ -168,7 +168,7 @@ arguments! {
     pub struct OffsetArguments {
         gid: Option<GroupNo>,
         pid: Option<PartitionNo>,
-        at_offset: Option<i64>,
+        at_offset: Option<Offset>,
     }
 }
 

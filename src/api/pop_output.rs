@@ -11,12 +11,12 @@ use crate::pg::values::timestamp::iso;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Frame;
-use queen_core::types::{Id, Timestamp};
+use queen_core::types::{Id, Offset, Timestamp};
 use std::fmt::Write;
 
 fn each_message(
     batches: &[Batch],
-    mut visit: impl FnMut(&Batch, i64, Timestamp, &Frame<'_>) -> Result<()>,
+    mut visit: impl FnMut(&Batch, Offset, Timestamp, &Frame<'_>) -> Result<()>,
 ) -> Result<()> {
     for batch in batches {
         for segment in &batch.segments {
@@ -41,7 +41,7 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
             Value::Text(&batch.queue),
             Value::Text(&batch.partition.name),
             batch.partition.id.into(),
-            Value::Int8(offset),
+            offset.into(),
             frame.id.into(),
             Value::Text(frame.transaction_id.unwrap_or_else(|| id::write(frame.id, &mut buffer))),
             if with_jsonb { Value::Jsonb(&text) } else { Value::Null },

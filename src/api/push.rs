@@ -21,7 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
-use queen_core::types::{FlowId, MessageId, PartitionId, TenantId, Timestamp, TraceId};
+use queen_core::types::{FlowId, MessageId, Offset, PartitionId, TenantId, Timestamp, TraceId};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -32,7 +32,7 @@ fn columns<'a>(
     message_id: MessageId,
     transaction_id: &'a str,
     queue: &'a str,
-    place: Option<(PartitionId, i64)>,
+    place: Option<(PartitionId, Offset)>,
     status: &'a str,
 ) -> [Value<'a>; 7] {
     [
@@ -42,7 +42,7 @@ fn columns<'a>(
         Value::Text(queue),
         place.map(|(partition_id, _)| partition_id).into(),
         Value::Text(status),
-        Value::opt_int8(place.map(|(_, offset)| offset)),
+        place.map(|(_, offset)| offset).into(),
     ]
 }
 
@@ -157,7 +157,7 @@ pub fn report_missing_workers() {
 struct Accepted {
     message_id: MessageId,
     /// The partition and the offset of a duplicate's original.
-    original: Option<(PartitionId, i64)>,
+    original: Option<(PartitionId, Offset)>,
     status: &'static str,
     /// What a flow must wait for.
     member: Member,

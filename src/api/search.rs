@@ -18,13 +18,13 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::input;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{MessageId, PartitionId, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionId, Timestamp};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 /// Splits pairs of partition id and message offset into the two array columns of a search result.
-fn address_columns(addresses: &[(PartitionId, i64)]) -> [Value<'static>; 2] {
-    let (ids, offsets): (Vec<PartitionId>, Vec<i64>) = addresses.iter().copied().unzip();
+fn address_columns(addresses: &[(PartitionId, Offset)]) -> [Value<'static>; 2] {
+    let (ids, offsets): (Vec<PartitionId>, Vec<Offset>) = addresses.iter().copied().unzip();
     [Value::uuids(&ids), Value::int8s(&offsets)]
 }
 

@@ -11,13 +11,13 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::groups::ignored_event;
 use pgrx::pg_sys::Datum;
-use queen_core::types::{GroupNo, PartitionId, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionId, PartitionNo};
 
 arguments! {
     pub struct OffsetArguments {
         gid: GroupNo,
         pid: PartitionNo,
-        at_offset: i64,
+        at_offset: Offset,
     }
 }
 
@@ -28,7 +28,7 @@ pub fn is_ignored(call: &Call, args: OffsetArguments) -> Result<Datum> {
 arguments! {
     pub struct TypesArguments {
         partition_id: PartitionId,
-        offsets: Vec<i64>,
+        offsets: Vec<Offset>,
         redacted: Option<bool>,
     }
 }
@@ -47,7 +47,7 @@ pub fn event_types_at(call: &Call, args: TypesArguments) -> Result<Datum> {
             Some(true) => finder.find_redacted(message.queue, payload, headers),
             _ => finder.find(payload, headers),
         };
-        rows.put(&[Value::Int8(message.offset), Value::opt_text(name.as_deref())]);
+        rows.put(&[message.offset.into(), Value::opt_text(name.as_deref())]);
     })?;
     rows.done()
 }

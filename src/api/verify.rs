@@ -29,7 +29,7 @@ arguments! {
 pub fn verify(call: &Call, args: VerifyArguments<'_>) -> Result<Datum> {
     let mut rows = call.rows();
     verify::verify(&Tables::default(), settings::tenant()?, args.queue, |problem| {
-        rows.put(&[problem.partition_id.into(), Value::opt_int8(problem.base), Value::Text(&problem.text)]);
+        rows.put(&[problem.partition_id.into(), problem.base.into(), Value::Text(&problem.text)]);
     })?;
     for (queue, problem) in cron::missing_keys(settings::tenant()?) {
         if args.queue.is_none_or(|only| only == queue) {

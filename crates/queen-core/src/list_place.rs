@@ -1,6 +1,6 @@
 //! The pagination token of a list of stored messages.
 
-use crate::types::{PartitionNo, Timestamp};
+use crate::types::{Offset, PartitionNo, Timestamp};
 
 /// The key by which the list is sorted.
 #[derive(Clone, Copy)]
@@ -10,7 +10,7 @@ pub struct ListPlace {
     /// Its partition.
     pub pid: PartitionNo,
     /// Its offset.
-    pub offset: i64,
+    pub offset: Offset,
 }
 
 impl ListPlace {
@@ -20,13 +20,13 @@ impl ListPlace {
         let place = Self {
             created_at: Timestamp::new(numbers.next()??),
             pid: PartitionNo::new(numbers.next()??),
-            offset: numbers.next()??,
+            offset: Offset::new(numbers.next()??),
         };
         numbers.next().is_none().then_some(place)
     }
 
     /// Pads the numbers with zeros, so that tokens sort like their messages.
     pub fn to_text(self) -> String {
-        format!("{:016x}-{:016x}-{:016x}", self.created_at.raw(), self.pid.raw(), self.offset)
+        format!("{:016x}-{:016x}-{:016x}", self.created_at.raw(), self.pid.raw(), self.offset.raw())
     }
 }

@@ -1,7 +1,7 @@
 //! Remembers how far a client has followed a queue.
 
 use crate::seen_transactions::SeenTransactions;
-use crate::types::PartitionNo;
+use crate::types::{Offset, PartitionNo};
 use std::collections::BTreeMap;
 
 /// The client has passed the messages of the transactions in `seen`, except those that were held back.
@@ -11,13 +11,14 @@ pub struct TailPosition {
     pub seen: SeenTransactions,
     /// For each partition in which committed messages waited behind an open append, the offset of that append. A later
     /// call could not derive it, because a failed append leaves no row.
-    pub held_from: BTreeMap<PartitionNo, i64>,
+    pub held_from: BTreeMap<PartitionNo, Offset>,
 }
 
 impl TailPosition {
     /// Writes the position as a text that needs no escapes in a URL.
     pub fn to_text(&self) -> String {
-        let held = self.held_from.iter().map(|(partition, offset)| format!("_{:x}.{:x}", partition.raw(), offset));
+        let held =
+            self.held_from.iter().map(|(partition, offset)| format!("_{:x}.{:x}", partition.raw(), offset.raw()));
         std::iter::once(self.seen.to_text()).chain(held).collect()
     }
 
@@ -27,7 +28,10 @@ impl TailPosition {
         let seen = SeenTransactions::parse(parts.next()?)?;
         let held = parts.map(|part| {
             let (partition, offset) = part.split_once('.')?;
-            Some((PartitionNo::new(i64::from_str_radix(partition, 16).ok()?), i64::from_str_radix(offset, 16).ok()?))
+            Some((
+                PartitionNo::new(i64::from_str_radix(partition, 16).ok()?),
+                Offset::new(i64::from_str_radix(offset, 16).ok()?),
+            ))
         });
         Some(Self { seen, held_from: held.collect::<Option<_>>()? })
     }

@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, TenantId, Timestamp};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -75,7 +75,7 @@ impl<'a> Backlogs<'a> {
     }
 
     /// Partitions must come in the order of their ids. `last` is the last offset.
-    pub fn note(&mut self, partition: &Partition, last: i64) {
+    pub fn note(&mut self, partition: &Partition, last: Offset) {
         for (group, pids) in &mut self.of_groups {
             let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
             let position = match consumer.position() {
@@ -137,10 +137,16 @@ fn heal_group(
 /// What a pop would get. It changes with every pop.
 #[derive(PartialEq)]
 struct DueMessage {
-    next: Option<i64>,
-    rolled_back: Option<i64>,
-    /// The offset and time of a redelivery, or the deliveries and the hint of an ordered cursor.
-    again: Option<(i64, Option<Timestamp>)>,
+    next: Option<Offset>,
+    rolled_back: Option<Offset>,
+    again: Option<Again>,
+}
+
+/// The state that a redelivery changes.
+#[derive(PartialEq)]
+enum Again {
+    Ordered { attempts: i32, hint_at: Option<Timestamp> },
+    Parallel { first: Offset, due_at: Timestamp },
 }
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
@@ -157,10 +163,13 @@ fn due_message(tables: &Tables, tenant: TenantId, gid: GroupNo, pid: PartitionNo
     }
     let again = match consumer.position() {
         Position::Unread => None,
-        Position::Ordered(cursor) => Some((cursor.deliveries.attempts().into(), cursor.hint_at)),
-        Position::Parallel(_) => {
-            delivery::due(tables, gid, pid, now, 1).deliveries.first().map(|one| (one.first, Some(one.due_at)))
+        Position::Ordered(cursor) => {
+            Some(Again::Ordered { attempts: cursor.deliveries.attempts(), hint_at: cursor.hint_at })
         }
+        Position::Parallel(_) => delivery::due(tables, gid, pid, now, 1)
+            .deliveries
+            .first()
+            .map(|one| Again::Parallel { first: one.first, due_at: one.due_at }),
     };
     Some(DueMessage { next: outlook.next, rolled_back: outlook.rolled_back, again })
 }

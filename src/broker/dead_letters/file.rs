@@ -38,7 +38,7 @@ use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
 use queen_core::segment::{Frame, OwnedFrame};
-use queen_core::types::{DeadLetterId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{DeadLetterId, Offset, PartitionNo, TenantId, Timestamp};
 use queen_core::{id, names};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -50,7 +50,7 @@ pub const COPY_PREFIX: &str = "dead:";
 
 /// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
 pub struct Failure<'a> {
-    pub offset: i64,
+    pub offset: Offset,
     /// The error text that the consumer has reported.
     pub text: Cow<'a, str>,
     /// The reason why the message became a dead letter, such as `retries_exhausted`, `fatal`, `no_handler`,
@@ -106,7 +106,7 @@ pub struct Found {
 }
 
 /// Reads the message at `offset`. Returns an error if the message was deleted or is damaged.
-fn find(tables: &Tables, pid: PartitionNo, offset: i64) -> Result<Found> {
+fn find(tables: &Tables, pid: PartitionNo, offset: Offset) -> Result<Found> {
     let gone = || {
         let what = format!("the message at offset {offset} cannot be filed as a dead letter: its segment was deleted");
         error(ErrorKind::CorruptSegment, what)

@@ -21,7 +21,7 @@ use queen_core::defaults::Rule;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
-use queen_core::types::{DeadLetterId, MessageId, TenantId};
+use queen_core::types::{DeadLetterId, MessageId, Offset, TenantId};
 use serde_json::Value;
 
 /// The partitions of one call share so many handled messages that are counted one by one.
@@ -40,23 +40,23 @@ struct Budget {
 /// The messages in a range of offsets that a group has handled, or may still handle.
 struct Found {
     /// Their first places, sorted.
-    places: Vec<i64>,
+    places: Vec<Offset>,
     /// The search has not read the offsets up to here, because they are deleted or its budget has ended.
-    unread_upto: i64,
+    unread_upto: Offset,
 }
 
 impl Found {
-    fn count_after(&self, place: i64) -> i64 {
+    fn count_after(&self, place: Offset) -> i64 {
         count_after(&self.places, place)
     }
 }
 
-fn count_after(sorted: &[i64], offset: i64) -> i64 {
+fn count_after(sorted: &[Offset], offset: Offset) -> i64 {
     (sorted.len() - sorted.partition_point(|&other| other <= offset)) as i64
 }
 
 /// Counts the offsets behind `after` and up to `upto` that have no dead letter.
-fn count_without_dead(dead: &[i64], after: i64, upto: i64) -> i64 {
+fn count_without_dead(dead: &[Offset], after: Offset, upto: Offset) -> i64 {
     if upto <= after { 0 } else { upto - after - (count_after(dead, after) - count_after(dead, upto)) }
 }
 
@@ -139,22 +139,22 @@ fn ordered_reader(tables: &Tables, tenant: TenantId, letter: &Place) -> Result<O
     })
 }
 
-fn place_of(consumer: &Consumer<'_>, letter: &Place) -> i64 {
+fn place_of(consumer: &Consumer<'_>, letter: &Place) -> Offset {
     if letter.may_be_replay { place_of_replay(consumer, letter.message_id, letter.offset) } else { letter.offset }
 }
 
 /// An original whose offset is unknown was deleted, so it lies before all stored messages.
-fn place_of_replay(consumer: &Consumer<'_>, message_id: MessageId, offset: i64) -> i64 {
+fn place_of_replay(consumer: &Consumer<'_>, message_id: MessageId, offset: Offset) -> Offset {
     dead_letter_place::first_offset(consumer.partition.id, &consumer.group.name, message_id, offset)
         .unwrap_or_else(|| segment::trimmed(consumer.tables, consumer.partition.pid).min(offset))
 }
 
-fn dead_offsets(consumer: &Consumer<'_>, limit: usize) -> Option<Vec<i64>> {
+fn dead_offsets(consumer: &Consumer<'_>, limit: usize) -> Option<Vec<Offset>> {
     dead_letter_place::offsets(consumer.tables, consumer.partition.id, &consumer.group.name, limit)
 }
 
 /// Reads the stored messages behind `after` and up to `upto`, the newest first.
-fn search(consumer: &Consumer<'_>, after: i64, upto: i64, mut budget: Budget) -> Found {
+fn search(consumer: &Consumer<'_>, after: Offset, upto: Offset, mut budget: Budget) -> Found {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let after = after.max(segment::trimmed(tables, pid));
     let mut found = Found { places: Vec::new(), unread_upto: upto };
@@ -199,7 +199,7 @@ fn counts_as_handled(ending: &Ending) -> bool {
 }
 
 /// Returns whether the message is of a type that the group has ignored, or a replay for another group.
-fn is_left_out(consumer: &Consumer<'_>, offset: i64) -> bool {
+fn is_left_out(consumer: &Consumer<'_>, offset: Offset) -> bool {
     ignored_event::contains(consumer.tables, consumer.ids(), offset)
         || (consumer.foreign_replays().contains(offset) && consumer.substitutes().of_replay(offset).is_none())
 }

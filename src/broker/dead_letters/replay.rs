@@ -38,7 +38,7 @@ use queen_core::replay::earlier_failure::EarlierFailure;
 use queen_core::replay::replay_headers;
 use queen_core::replay::replay_plan::Plan;
 use queen_core::secrets::redact::payload_hash;
-use queen_core::types::{MessageId, PartitionId};
+use queen_core::types::{MessageId, Offset, PartitionId};
 use queen_core::{id, names};
 use std::borrow::Cow;
 
@@ -82,7 +82,7 @@ pub struct Replayed {
     pub partition_id: PartitionId,
     pub message_id: MessageId,
     pub transaction_id: String,
-    pub offset: i64,
+    pub offset: Offset,
     pub hops: i32,
     /// The only group that gets the message.
     pub only_for: Option<String>,
@@ -326,7 +326,7 @@ pub fn prepare<'r>(
         partition_id: PartitionId::NIL,
         message_id: MessageId::NIL,
         transaction_id,
-        offset: 0,
+        offset: Offset::FIRST,
         hops,
         only_for,
     };

@@ -11,14 +11,14 @@ use crate::tables::dead_letters::substitute::{Substitute, Substitutes};
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
-use queen_core::types::PartitionId;
+use queen_core::types::{Offset, PartitionId};
 
 #[derive(Clone, Copy)]
 pub enum Closing {
     /// Its replay has this offset in the same partition.
-    Replayed(i64),
+    Replayed(Offset),
     /// Its replay is in another partition of the queue, and only for this group. A rebuild gets it there.
-    Moved { partition_id: PartitionId, offset: i64 },
+    Moved { partition_id: PartitionId, offset: Offset },
     /// The key does without the message, and so does a rebuild.
     Skipped,
     /// The message has had its effect, which a rebuild must repeat.

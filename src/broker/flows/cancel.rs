@@ -3,7 +3,7 @@
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
 use crate::pg::process::interrupts;
-use queen_core::types::{GroupNo, MessageId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, MessageId, Offset, PartitionNo, TenantId};
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -143,7 +143,7 @@ impl Cancellation<'_> {
         name: &str,
         group: Option<&str>,
         ids: &BTreeSet<MessageId>,
-        offsets: &mut BTreeMap<(GroupNo, PartitionNo), BTreeSet<i64>>,
+        offsets: &mut BTreeMap<(GroupNo, PartitionNo), BTreeSet<Offset>>,
     ) -> Result<()> {
         let (tables, tenant) = (self.tables, self.tenant);
         let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(()) };

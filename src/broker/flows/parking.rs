@@ -14,7 +14,7 @@ use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
-use queen_core::types::{FlowId, MessageId, Micros, PartitionNo, Steady};
+use queen_core::types::{FlowId, MessageId, Micros, Offset, PartitionNo, Steady};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ fn park(tables: &Tables, flow: &Counting) -> (Micros, WakeUps) {
     stored.unwrap_or((Micros::MAX, wake_ups))
 }
 
-fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {
+fn have_reached(readers: &[Consumer<'_>], offset: Offset) -> bool {
     !readers.is_empty() && !readers.iter().any(|reader| matches!(reader.state_of(offset), State::Unreceived))
 }
 

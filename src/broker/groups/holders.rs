@@ -22,14 +22,14 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
 use queen_core::defaults::Rule;
-use queen_core::types::{GroupNo, Micros, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, Timestamp};
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.
 pub struct Hold<'a> {
     pub name: &'a str,
     /// `None` if the group is absent from the queue.
     pub gid: Option<GroupNo>,
-    pub settled: i64,
+    pub settled: Offset,
     pub since: Timestamp,
 }
 
@@ -72,13 +72,18 @@ impl<'a> Holders<'a> {
         let of_group = |&(group, since): &(&'h Subscription, Timestamp)| {
             let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
             // A redacted dead letter is replayed from its message, and a rebuild needs the place.
-            let settled = consumer.settled_upto().min(consumer.held_place().map_or(i64::MAX, |place| place - 1));
+            let settled = consumer.settled_upto().min(consumer.held_place().map_or(Offset::MAX, |place| place - 1));
             Hold { name: &group.name, gid: Some(group.gid), settled, since }
         };
         let is_reader = |gid| readers.all.iter().any(|reader| reader.group.gid == gid);
         let reading = readers.all.iter().map(|reader| of_group(&(reader.group, Timestamp::MIN)));
         let by_name = self.by_name.iter().filter(|(group, _)| !is_reader(group.gid)).map(of_group);
-        let absent = self.absent.iter().map(|(name, since)| Hold { name, gid: None, settled: -1, since: *since });
+        let absent = self.absent.iter().map(|(name, since)| Hold {
+            name,
+            gid: None,
+            settled: Offset::BEFORE_FIRST,
+            since: *since,
+        });
         readers.is_certain.then(|| reading.chain(by_name).chain(absent).collect())
     }
 }

@@ -24,7 +24,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{PartitionNo, TenantId, Timestamp};
+use queen_core::types::{Offset, PartitionNo, TenantId, Timestamp};
 
 #[derive(Clone, Copy)]
 pub enum Target {
@@ -114,8 +114,8 @@ pub fn move_to(
 fn note_outcomes(
     consumer: &Consumer<'_>,
     removed: &[Delivery],
-    first: i64,
-    upto: i64,
+    first: Offset,
+    upto: Offset,
     (ending, actor): (Outcome, &str),
 ) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
@@ -131,9 +131,10 @@ fn note_outcomes(
     };
     // A taken replay shares the fate of its place, wherever its own offset lies.
     let key = consumer.substitutes();
-    let from = ranges.iter().map(|&(from, _)| from).fold(upto + 1, i64::min);
+    let from = ranges.iter().map(|&(from, _)| from).fold(upto + 1, Offset::min);
     let (mut settled, mut skipped) = (Vec::new(), Vec::new());
-    for offset in key.of_replays(from..=i64::MAX).iter().filter(|one| one.place <= upto).filter_map(|one| one.replay_at)
+    for offset in
+        key.of_replays(from..=Offset::MAX).iter().filter(|one| one.place <= upto).filter_map(|one| one.replay_at)
     {
         match consumer.replay_state(offset) {
             Some(ReplayState::Settled | ReplayState::Superseded) => settled.push(offset),
@@ -146,7 +147,7 @@ fn note_outcomes(
     settled.sort_unstable();
     let (passed, ahead) = settled.split_at(settled.partition_point(|&offset| offset <= upto));
     outcome::forget_after(tables, gid, pid, upto, ahead);
-    let record = |from: i64, to: i64| {
+    let record = |from: Offset, to: Offset| {
         if from <= to {
             outcome::record(tables, gid, pid, from, to, ending, Some(actor));
         }
@@ -215,7 +216,7 @@ fn keep_committed(
 }
 
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
-pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target, stored: &StoredRange) -> i64 {
+pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target, stored: &StoredRange) -> Offset {
     match target {
         Target::End => overlap::settled_tail(tables, pid).offset,
         Target::Time(time) => overlap::offset_before(tables, pid, time).max(stored.first - 1),

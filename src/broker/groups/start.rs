@@ -22,7 +22,7 @@ use crate::tables::storage::overlap::{self, End};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::stored_time;
 use queen_core::defaults::Rule;
-use queen_core::types::{Micros, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{Micros, Offset, PartitionNo, TenantId, Timestamp};
 
 /// Where a pop wants its group to start, if it creates that.
 #[derive(Clone, Copy)]
@@ -119,7 +119,7 @@ pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Opti
 
 /// Leads a group that was just created to the appends that are open or newer than its start. Returns the partitions whose committed
 /// messages are dated ahead of the clock, each with its last offset. The caller moves the group there, or leads it there.
-pub(super) fn include_open_appends(tables: &Tables, group: &Subscription) -> Vec<(PartitionNo, i64)> {
+pub(super) fn include_open_appends(tables: &Tables, group: &Subscription) -> Vec<(PartitionNo, Offset)> {
     let mut dated_ahead = Vec::new();
     let mut survey = Survey::with_uncommitted(tables, group.qid);
     survey.also_visit_written_since(group.start_at);

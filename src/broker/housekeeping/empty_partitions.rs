@@ -46,7 +46,7 @@ impl Removals {
         if tail.written_at.is_some() {
             return false;
         }
-        self.messages += tail.offset + 1;
+        self.messages += tail.offset.messages_before() + 1;
         partition::remove_empty(tables, partition);
         substitute::remove_of_partition(tables, partition.qid, partition.pid);
         for reader in &readers.all {

@@ -29,6 +29,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::names;
 use queen_core::options::QueueOptions;
 use queen_core::replay::replay_headers::has_replay_prefix;
+use queen_core::types::Offset;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -220,7 +221,7 @@ impl<'a> Erasure<'a> {
         let mut answers: BTreeSet<_> =
             scope.dead_letters().iter().map(|(key, headers)| is_copy(key, headers.as_deref())).collect();
         for partition in partitions {
-            segment::walk_all(&self.tables, partition.pid, 0, |_, load| {
+            segment::walk_all(&self.tables, partition.pid, Offset::FIRST, |_, load| {
                 let stored = load();
                 let opened = stored.open()?;
                 for n in 0..opened.len() {
@@ -237,7 +238,7 @@ impl<'a> Erasure<'a> {
 fn count_unread(reader: &Consumer<'_>) -> Result<i64> {
     const SEGMENTS_AT_ONCE: usize = 10_000;
     let (mut heads, mut unread) = (Vec::new(), 0);
-    segment::walk_all(reader.tables, reader.partition.pid, 0, |head, _| {
+    segment::walk_all(reader.tables, reader.partition.pid, Offset::FIRST, |head, _| {
         heads.push(head.to_owned());
         if heads.len() == SEGMENTS_AT_ONCE {
             unread += losses::unread(reader, &std::mem::take(&mut heads));

@@ -22,7 +22,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::{overlap, queue_summary, stored_time};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{Micros, PartitionNo, Steady, Timestamp};
+use queen_core::types::{Micros, Offset, PartitionNo, Steady, Timestamp};
 use std::cell::{LazyCell, OnceCell};
 
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
@@ -170,7 +170,7 @@ impl Expiry<'_> {
                 }
             }
             Candidate::Pause(group, pid) => {
-                if let trimmed @ 0.. = segment::trimmed(tables, pid)
+                if let Some(trimmed) = segment::last_deleted(tables, pid)
                     && let Some(partition) = &partition::by_pid(tables, pid)
                 {
                     end_pause_up_to(&Consumer { tables, queue, partition, group }, trimmed);
@@ -215,7 +215,7 @@ impl Expiry<'_> {
             return;
         }
         if age.or(evict).is_some()
-            && let deleted_upto @ 0.. = segment::trimmed(tables, partition.pid)
+            && let Some(deleted_upto) = segment::last_deleted(tables, partition.pid)
         {
             readers.all.iter().for_each(|reader| end_pause_up_to(reader, deleted_upto));
         }
@@ -256,7 +256,13 @@ impl Expiry<'_> {
 }
 
 /// Counts the messages from the segment `oldest` to the offset `last_old` that would stay if this were the only hold.
-fn count_held(tables: &Tables, partition: &Partition, hold: &Hold<'_>, oldest: &Head, last_old: i64) -> Option<Held> {
+fn count_held(
+    tables: &Tables,
+    partition: &Partition,
+    hold: &Hold<'_>,
+    oldest: &Head,
+    last_old: Offset,
+) -> Option<Held> {
     let Partition { qid, pid, .. } = *partition;
     let mut offset = oldest.base.max(hold.settled + 1);
     if hold.since > oldest.created_at {
@@ -287,13 +293,13 @@ fn before_fresh_result(readers: &Readers<'_>, segments: &[Head], since: Option<T
             since?,
         )
     };
-    let fresh = readers.all.iter().filter_map(fresh_of).min().unwrap_or(i64::MAX);
+    let fresh = readers.all.iter().filter_map(fresh_of).min().unwrap_or(Offset::MAX);
     segments.partition_point(|head| head.end < fresh)
 }
 
 /// Lets a group go on that waits in an ordered partition for the retry of a message which is deleted. A cursor that is
 /// locked now has its turn in the next round.
-fn end_pause_up_to(reader: &Consumer<'_>, deleted_upto: i64) {
+fn end_pause_up_to(reader: &Consumer<'_>, deleted_upto: Offset) {
     if let Some(before) = reader.lock_pause_up_to(deleted_upto) {
         let mut after = before.clone();
         after.forget_failures();

@@ -12,7 +12,7 @@ use crate::tables::groups::subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Lap, LeftoverSearch};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::storage::{partition, segment};
-use queen_core::types::{GroupNo, PartitionNo, Steady};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Steady};
 
 /// Number of partitions in a slice.
 const SLICE: i64 = 64;
@@ -106,8 +106,8 @@ fn remove_outdated(tables: &Tables, rows: GroupRows, gid: GroupNo, pid: Partitio
         // Deliveries lead to the busy partitions, which should not wait for their turn among the idle ones.
         GroupRows::ParallelCursors | GroupRows::Deliveries => position::remove_outdated(tables, gid, pid),
         GroupRows::Outcomes | GroupRows::JobValues | GroupRows::IgnoredEvents => {
-            if let trimmed @ 0.. = segment::trimmed(tables, pid) {
-                group_offsets::delete_range(tables, gid, pid, 0..=trimmed);
+            if let Some(trimmed) = segment::last_deleted(tables, pid) {
+                group_offsets::delete_range(tables, gid, pid, Offset::FIRST..=trimmed);
             }
             0
         }

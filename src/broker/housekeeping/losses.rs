@@ -16,7 +16,7 @@ use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment;
 use crate::tables::storage::segment::Head;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{GroupNo, PartitionId, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionId, Timestamp};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashSet};
 
@@ -59,7 +59,7 @@ impl Losses {
     }
 
     /// A canary's message at the offsets `first..=last` that its group has not completed must not look so afterwards.
-    pub fn judge_canaries(&self, readers: &Readers<'_>, partition: &Partition, first: i64, last: i64) {
+    pub fn judge_canaries(&self, readers: &Readers<'_>, partition: &Partition, first: Offset, last: Offset) {
         if !self.canary_partitions.get_or_init(replay_item::partitions_of_open_canaries).contains(&partition.id) {
             return;
         }
@@ -83,7 +83,7 @@ impl Losses {
 }
 
 /// A group that loses the places `first..=last` does not get the later replays that stand in them.
-fn expire_replays_of(reader: &Consumer<'_>, first: i64, last: i64) {
+fn expire_replays_of(reader: &Consumer<'_>, first: Offset, last: Offset) {
     let (gid, pid) = reader.ids();
     for offset in reader.substitutes().of_places(first..=last).iter().filter_map(|one| one.replay_at) {
         if offset > last && reader.replay_state(offset) == Some(ReplayState::Ahead) {
@@ -95,7 +95,7 @@ fn expire_replays_of(reader: &Consumer<'_>, first: i64, last: i64) {
 /// Returns how many messages of these consecutive segments a group has not settled.
 pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
     let Some((oldest, newest)) = segments.first().zip(segments.last()) else { return 0 };
-    let between = |(first, last): (i64, i64)| {
+    let between = |(first, last): (Offset, Offset)| {
         let from_first = &segments[segments.partition_point(|head| head.end < first)..];
         let parts = from_first.iter().take_while(|head| head.base <= last);
         let stored: i64 = parts.map(|head| head.end.min(last) - head.base.max(first) + 1).sum();
@@ -107,9 +107,9 @@ pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
         && let Some(offset) = cursor.replay_at
     {
         let replay = i64::from((oldest.base..=newest.end).contains(&offset));
-        return between((cursor.committed + 1, i64::MAX)) + replay - dead;
+        return between((cursor.committed + 1, Offset::MAX)) + replay - dead;
     }
-    unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum::<i64>() - dead
+    unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, Offset::MAX)]).map(between).sum::<i64>() - dead
 }
 
 /// Returns how many of a group's [`unread`] messages have an open dead letter, as after a seek back.

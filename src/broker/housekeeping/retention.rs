@@ -17,7 +17,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::Head;
 use crate::tables::storage::{changed_partition, overlap, segment, transaction_id};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{Micros, Steady};
+use queen_core::types::{Micros, Offset, Steady};
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
 const BATCH_SEGMENTS: usize = 1000;
@@ -99,7 +99,7 @@ pub(super) fn trim(
     // Begin behind the rows that are deleted already, which the index keeps until vacuum.
     let first = segment::trimmed(tables, partition.pid) + 1;
     let mut oldest = None;
-    segment::heads(tables, partition.pid, first, i64::MAX, |head| oldest.replace(head).is_some());
+    segment::heads(tables, partition.pid, first, Offset::MAX, |head| oldest.replace(head).is_some());
     match oldest {
         None => return Trimmed::WasEmpty,
         Some(oldest) if !is_expired(&oldest) => return Trimmed::UpTo(oldest),

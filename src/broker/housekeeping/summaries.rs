@@ -197,7 +197,7 @@ impl Pass<'_> {
 
     fn count(&mut self, partition: &Partition, summary: &Summary) {
         self.sum.totals += summary.totals;
-        self.backlogs.note(partition, summary.totals.appended - 1);
+        self.backlogs.note(partition, summary.totals.last_offset());
     }
 
     /// Returns `None` if the partition must stay active. `kept` is its last summary, less the segments deleted since.
@@ -219,18 +219,26 @@ impl Pass<'_> {
             return None;
         }
         let first = segment::trimmed(tables, pid) + 1;
-        let kept = if first < kept.appended { kept } else { Totals { appended: first, ..Totals::default() } };
-        if last - kept.appended >= MAX_NEW_MESSAGES {
+        let kept = if first <= kept.last_offset() {
+            kept
+        } else {
+            Totals { appended: first.messages_before(), ..Totals::default() }
+        };
+        if last - kept.last_offset() > MAX_NEW_MESSAGES {
             return None;
         }
-        let new = segment::size(tables, pid, kept.appended, last);
+        let new = segment::size(tables, pid, kept.last_offset() + 1, last);
         let mut oldest_at = Timestamp::MIN;
         segment::heads(tables, pid, first, last, |head| {
             oldest_at = head.created_at;
             false
         });
-        let totals =
-            Totals::of_partition(last + 1 - first, last + 1, kept.segments + new.segments, kept.bytes + new.bytes);
+        let totals = Totals::of_partition(
+            last + 1 - first,
+            last.messages_before() + 1,
+            kept.segments + new.segments,
+            kept.bytes + new.bytes,
+        );
         Some(Summary { pid, oldest_at, newest_at, totals })
     }
 }

@@ -72,7 +72,7 @@ impl Depth {
         self.pending += progress.pending;
         self.processing += progress.processing;
         self.total_lag += lag;
-        self.settled += stored.last + 1 - lag;
+        self.settled += stored.last.messages_before() + 1 - lag;
         self.leases.extend(&progress.leases);
         self.leased_partitions += i64::from(progress.lease.is_some());
         if lag > 0 {

@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::transaction_id;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{MessageId, PartitionId, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -29,13 +29,13 @@ pub struct IdSearch<'a> {
 #[derive(Default)]
 pub struct Matches {
     /// Time, partition id and offset.
-    newest: BTreeSet<(Timestamp, PartitionId, i64)>,
+    newest: BTreeSet<(Timestamp, PartitionId, Offset)>,
     pub has_timed_out: bool,
 }
 
 impl Matches {
     /// Returns partition ids and offsets, newest first.
-    pub fn addresses(&self) -> Vec<(PartitionId, i64)> {
+    pub fn addresses(&self) -> Vec<(PartitionId, Offset)> {
         self.newest.iter().rev().map(|&(_, partition_id, offset)| (partition_id, offset)).collect()
     }
 }

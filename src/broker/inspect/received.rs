@@ -12,7 +12,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
-use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, Timestamp};
 use std::rc::Rc;
 
 /// Neighbouring messages with the same state.
@@ -35,7 +35,7 @@ impl Span {
         Self { delivery, state }
     }
 
-    pub fn waiting(first: i64, last: i64) -> Self {
+    pub fn waiting(first: Offset, last: Offset) -> Self {
         Self {
             delivery: Delivery::new(GroupNo::NONE, PartitionNo::NONE, Timestamp::START, first, last),
             state: LiveState::Waiting,
@@ -95,7 +95,7 @@ pub fn spans(consumer: &Consumer<'_>, progress: Progress) -> Vec<Span> {
         spans.push(Span::waiting(upto + 1, dead - 1));
         upto = dead;
     }
-    spans.push(Span::waiting(upto + 1, i64::MAX));
+    spans.push(Span::waiting(upto + 1, Offset::MAX));
     spans.retain_mut(|Span { delivery, .. }| {
         delivery.first = delivery.first.max(first);
         delivery.first <= delivery.last
@@ -115,7 +115,7 @@ pub struct Page<'a> {
     pub state: Option<LiveState>,
     pub group: Option<&'a str>,
     pub partition: Option<&'a str>,
-    pub offset: Option<i64>,
+    pub offset: Option<Offset>,
     /// The page has all spans of this [time](Span::time), `limit` later ones, and all with the time of the last.
     pub from: Timestamp,
     pub limit: usize,

@@ -15,7 +15,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::stall::{STALL_TIME, Streak, Turn};
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, Timestamp};
 
 /// Number of messages of a group that are watched at a time.
 const MAX_WATCHED: usize = 200;
@@ -26,7 +26,7 @@ pub struct Loop {
     pub since: Timestamp,
 }
 
-pub(super) fn makes_progress(consumer: &Consumer<'_>, offset: i64) -> bool {
+pub(super) fn makes_progress(consumer: &Consumer<'_>, offset: Offset) -> bool {
     job_value::last_progress_at(consumer.tables, consumer.ids(), offset)
         .is_some_and(|at| clock::now() - at <= STALL_TIME)
 }
@@ -45,7 +45,7 @@ pub struct Watch<'a> {
 
 impl Watch<'_> {
     /// Looks at a message again. Returns its partition and its longer streak, unless that has ended.
-    fn extend(self, (pid, offset): (PartitionNo, i64), streak: Streak) -> Option<(Partition, Streak)> {
+    fn extend(self, (pid, offset): (PartitionNo, Offset), streak: Streak) -> Option<(Partition, Streak)> {
         let (Self { tables, queue, group }, now) = (self, clock::now());
         let partition = partition::by_pid(tables, pid).filter(|_| !group.paused)?;
         let consumer = Consumer { tables, queue, partition: &partition, group };
@@ -60,7 +60,7 @@ impl Watch<'_> {
     pub(super) fn next_streaks(
         self,
         before: Streaks,
-        candidates: impl Iterator<Item = ((PartitionNo, i64), Turn)>,
+        candidates: impl Iterator<Item = ((PartitionNo, Offset), Turn)>,
     ) -> Streaks {
         let mut streaks: Streaks =
             before.into_iter().filter_map(|(place, streak)| Some((place, self.extend(place, streak)?.1))).collect();

@@ -17,7 +17,7 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
-use queen_core::types::{FlowId, MessageId, Micros, PartitionNo, Timestamp};
+use queen_core::types::{FlowId, MessageId, Micros, Offset, PartitionNo, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
@@ -49,7 +49,7 @@ struct Survey {
     signs: Vec<(Cause, Timestamp)>,
     has_progress: bool,
     /// The partitions and offsets of the old messages that may be in a loop.
-    turns: Vec<((PartitionNo, i64), Turn)>,
+    turns: Vec<((PartitionNo, Offset), Turn)>,
 }
 
 fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = PartitionNo>) -> Survey {
@@ -65,7 +65,7 @@ fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = 
         for (n, span) in received::spans(&consumer, progress).into_iter().filter(Span::has_started).enumerate() {
             let delivery::Delivery { first, last, .. } = span.delivery;
             survey.has_progress = survey.has_progress
-                || (first..=last).take(MAX_SEARCHED).any(|offset| makes_progress(&consumer, offset));
+                || first.through(last).take(MAX_SEARCHED).any(|offset| makes_progress(&consumer, offset));
             let old =
                 segment::at_or_before(tables, partition.pid, first).filter(|head| now - head.created_at > SUSPECT_TIME);
             let Some(head) = old else { continue };

@@ -9,7 +9,7 @@ use crate::tables::groups::subscription::{QUEUE_MODE, Subscription};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
-use queen_core::types::{GroupNo, PartitionId, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionId, PartitionNo};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,13 +48,13 @@ pub struct PartitionProgress<'t> {
     pub has_dead_letters: bool,
     /// The offset up to which messages are [`MessageStatus::Completed`] or dead letters, apart from the ranges in the
     /// field `unsettled`, or -1 if there is no such offset.
-    completed: i64,
+    completed: Offset,
     /// For each lease: the offset before its first message, and the offset of its last message.
-    leased: Vec<(i64, i64)>,
+    leased: Vec<(Offset, Offset)>,
     /// The inclusive offset ranges of messages that are still unprocessed, although later ones may be done.
-    unsettled: Vec<(i64, i64)>,
+    unsettled: Vec<(Offset, Offset)>,
     /// The offsets behind `completed` or within `unsettled` that are done, because a blocked key has settled them out of turn.
-    settled_ahead: BTreeSet<i64>,
+    settled_ahead: BTreeSet<Offset>,
 }
 
 impl<'t> PartitionProgress<'t> {
@@ -74,7 +74,7 @@ impl<'t> PartitionProgress<'t> {
         let now = clock::now();
         let mut leased = Vec::new();
         let mut unsettled = Vec::new();
-        let mut completed: Option<i64> = None;
+        let mut completed: Option<Offset> = None;
         let decides = decides_status(groups);
         for group in groups {
             let consumer = Consumer { tables, queue, partition, group };
@@ -84,15 +84,16 @@ impl<'t> PartitionProgress<'t> {
             );
             if decides(group) {
                 unsettled.extend(progress.unsettled.iter().map(|one| (one.first, one.last)));
-                let upto = consumer.foreign_replays().pass(progress.upto, i64::MAX);
+                let upto = consumer.foreign_replays().pass(progress.upto, Offset::MAX);
                 completed = Some(completed.map_or(upto, |least| least.min(upto)));
             }
         }
-        let completed = completed.unwrap_or(-1);
+        let completed = completed.unwrap_or(Offset::BEFORE_FIRST);
         let deciding =
             || groups.iter().filter(|group| decides(group)).map(|group| Consumer { tables, queue, partition, group });
-        let all_settled_upto = unsettled.iter().map(|&(first, _)| first - 1).fold(completed, i64::min);
-        let mut settled_ahead: BTreeSet<i64> = deciding().flat_map(|one| one.out_of_turn(all_settled_upto)).collect();
+        let all_settled_upto = unsettled.iter().map(|&(first, _)| first - 1).fold(completed, Offset::min);
+        let mut settled_ahead: BTreeSet<Offset> =
+            deciding().flat_map(|one| one.out_of_turn(all_settled_upto)).collect();
         settled_ahead.retain(|&offset| deciding().all(|one| matches!(one.state_of(offset), State::Settled)));
         PartitionProgress {
             tables,
@@ -105,14 +106,14 @@ impl<'t> PartitionProgress<'t> {
         }
     }
 
-    pub fn status(&self, offset: i64, transaction_id: &str) -> MessageStatus {
+    pub fn status(&self, offset: Offset, transaction_id: &str) -> MessageStatus {
         let is_dead_letter = self.has_dead_letters
             && dead_letter::is_filed_by_any(self.tables, self.partition_id, transaction_id, offset);
         if is_dead_letter { MessageStatus::DeadLetter } else { self.status_by_offset(offset) }
     }
 
     /// Returns the status of the message at `offset`. The caller has checked that the message is not a dead letter.
-    pub fn status_by_offset(&self, offset: i64) -> MessageStatus {
+    pub fn status_by_offset(&self, offset: Offset) -> MessageStatus {
         let is_unsettled = || self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset));
         if self.settled_ahead.contains(&offset) || (offset <= self.completed && !is_unsettled()) {
             MessageStatus::Completed

@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{Micros, PartitionId, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{Micros, Offset, PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
@@ -20,7 +20,7 @@ const MAX_TRANSACTION_TIME: Micros = Micros::from_days(1);
 /// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {
     /// The partition id and the offset of each message.
-    pub addresses: Vec<(PartitionId, i64)>,
+    pub addresses: Vec<(PartitionId, Offset)>,
     /// Number of new messages that were left out of the result because of the limit `max_rows`.
     pub skipped: i64,
     /// What the caller passes to its next call of [`committed_since`] to get only newer messages.
@@ -49,10 +49,10 @@ pub fn committed_since(
         None => look.read_queue(queue.qid),
     }
     let Look { seen, found, held_from, newest, .. } = look;
-    let addresses: Vec<(PartitionId, i64)> = newest
+    let addresses: Vec<(PartitionId, Offset)> = newest
         .into_iter()
         .rev()
-        .flat_map(|(_, _, id, base, end)| (base..=end).rev().map(move |offset| (id, offset)))
+        .flat_map(|(_, _, id, base, end)| base.through(end).rev().map(move |offset| (id, offset)))
         .take(max_rows)
         .collect();
     let skipped = if before.is_some() { found - addresses.len() as i64 } else { 0 };
@@ -66,9 +66,9 @@ struct Look<'a> {
     seen: SeenTransactions,
     max_rows: usize,
     found: i64,
-    held_from: BTreeMap<PartitionNo, i64>,
+    held_from: BTreeMap<PartitionNo, Offset>,
     /// Time, pid, partition id, first and last offset of the newest segments. None is empty, so `max_rows` are enough.
-    newest: BTreeSet<(Timestamp, PartitionNo, PartitionId, i64, i64)>,
+    newest: BTreeSet<(Timestamp, PartitionNo, PartitionId, Offset, Offset)>,
 }
 
 impl Look<'_> {
@@ -118,7 +118,7 @@ struct NewSegments {
     newest: Vec<Head>,
     messages: i64,
     /// The offset of the first append that has not ended, if committed ones follow it.
-    held_from: Option<i64>,
+    held_from: Option<Offset>,
 }
 
 /// Appends that overlap can commit in any order. So this stops before the first one that had not ended in `seen`, as a

@@ -13,7 +13,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::QueueOptions;
 use queen_core::priority;
-use queen_core::types::{Micros, PartitionNo, Timestamp};
+use queen_core::types::{Micros, Offset, PartitionNo, Timestamp};
 use std::cmp::Reverse;
 
 /// Number of punctual keys that are searched for a completed message, those with the newest messages first.
@@ -49,7 +49,7 @@ impl Tally {
 #[derive(PartialEq)]
 struct Punctual {
     pid: PartitionNo,
-    settled: i64,
+    settled: Offset,
     last_write_at: Timestamp,
 }
 
@@ -57,11 +57,11 @@ impl Punctual {
     /// Returns when the last message for a handler was stored, if that has completed it. A broken service settles messages, too.
     fn last_completed(&self, tables: &Tables, group: &Subscription) -> Option<Timestamp> {
         let pid = self.pid;
-        let is_for_handler = |&offset: &i64| {
+        let is_for_handler = |&offset: &Offset| {
             !ignored_event::contains(tables, (group.gid, pid), offset)
                 && !Foreign { tables, group, pid }.contains(offset)
         };
-        let offset = (0..=self.settled).rev().take(MAX_STEPS_BACK).find(is_for_handler)?;
+        let offset = Offset::FIRST.through(self.settled).rev().take(MAX_STEPS_BACK).find(is_for_handler)?;
         if outcome::find(tables, group.gid, pid, offset).is_some_and(|ending| ending.outcome != Outcome::Completed) {
             return None;
         }
@@ -127,7 +127,7 @@ impl TroubledKeys {
         }
     }
 
-    fn add_punctual(&mut self, stored: &StoredRange, settled: i64) {
+    fn add_punctual(&mut self, stored: &StoredRange, settled: Offset) {
         if let Some(last_write_at) = stored.last_write_at.filter(|_| settled >= stored.first) {
             self.punctual.push(Punctual { pid: stored.pid, settled, last_write_at });
         }
@@ -150,7 +150,7 @@ impl TroubledKeys {
                 survey.idle_newest_first((Timestamp::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at > since);
             self.punctual.extend(idle.take(MAX_SEARCHED).map(|one| Punctual {
                 pid: one.pid,
-                settled: one.totals.appended - 1,
+                settled: one.totals.last_offset(),
                 last_write_at: one.newest_at,
             }));
         }

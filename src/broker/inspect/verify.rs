@@ -16,12 +16,12 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::{overlap, partition};
-use queen_core::types::{PartitionId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{Offset, PartitionId, PartitionNo, TenantId, Timestamp};
 
 pub struct Problem {
     pub partition_id: Option<PartitionId>,
     /// First message offset of the affected segment (row of stored messages), or `None` if no segment is affected.
-    pub base: Option<i64>,
+    pub base: Option<Offset>,
     pub text: String,
 }
 
@@ -96,7 +96,7 @@ fn compare_tables(tenant: TenantId, queue: Option<&str>) -> Vec<Problem> {
     let args = [spi::uuid(tenant).into(), queue.into()];
     spi::select("comparing tables with their indexes", statement, &args, |row| {
         let text = row[3].value()?.unwrap_or_default();
-        Ok(Problem { partition_id: spi::read_id(&row[1])?, base: row[2].value()?, text })
+        Ok(Problem { partition_id: spi::read_id(&row[1])?, base: spi::read_int8(&row[2])?, text })
     })
 }
 
@@ -106,11 +106,11 @@ fn check_segments(
     tables: &Tables,
     pid: PartitionNo,
     opener: &Opener,
-    report: &mut dyn FnMut(Option<i64>, String),
+    report: &mut dyn FnMut(Option<Offset>, String),
 ) -> Result<()> {
     let mut expected = segment::trimmed(tables, pid) + 1;
     let mut previous_time = Timestamp::MIN;
-    segment::walk_all(tables, pid, 0, |head, load| {
+    segment::walk_all(tables, pid, Offset::FIRST, |head, load| {
         let segment = load();
         let base = Some(segment.base);
         if segment.base > expected {
@@ -139,7 +139,7 @@ fn check_segments(
     })
 }
 
-fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Option<i64>, String)) {
+fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Option<Offset>, String)) {
     interrupts::check();
     let base = Some(segment.base);
     let opened = segment.open().and_then(|opened| {
@@ -166,14 +166,14 @@ fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Optio
 }
 
 /// Checks that a group's position and leases do not point beyond the last message of the partition.
-fn check_position(consumer: &Consumer<'_>, report: &mut dyn FnMut(Option<i64>, String)) {
+fn check_position(consumer: &Consumer<'_>, report: &mut dyn FnMut(Option<Offset>, String)) {
     let progress = consumer.progress(clock::now());
     let received = progress.replay_at().unwrap_or(progress.upto);
     // Read the end after the position, which other transactions may move. Read it twice, because one read can miss the
     // newest messages while others append and delete.
     let read_end = || segment::tail(consumer.tables, consumer.partition.pid, Visibility::LatestSnapshot).offset;
     let end = Some(read_end()).filter(|&end| received <= end).unwrap_or_else(read_end);
-    let mut ranges: Vec<(i64, i64)> = progress.unsettled.iter().map(|one| (one.first, one.last)).collect();
+    let mut ranges: Vec<(Offset, Offset)> = progress.unsettled.iter().map(|one| (one.first, one.last)).collect();
     ranges.sort_unstable();
     if ranges.last().is_some_and(|&(_, last)| last > end) {
         report(None, "a lease reaches outside of the stored messages".to_owned());

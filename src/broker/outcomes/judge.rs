@@ -10,19 +10,19 @@ use crate::tables::outcomes::{job_value, outcome};
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{GroupNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, Timestamp};
 use std::collections::HashMap;
 
 /// A stored message of a partition.
 #[derive(Clone, Copy)]
 pub struct Place {
-    pub offset: i64,
+    pub offset: Offset,
     pub stored_at: Timestamp,
 }
 
 impl Place {
     /// Returns `None` unless a message is stored there.
-    pub fn at(consumer: &Consumer<'_>, offset: i64) -> Option<Self> {
+    pub fn at(consumer: &Consumer<'_>, offset: Offset) -> Option<Self> {
         let head = segment::at_or_before(consumer.tables, consumer.partition.pid, offset)?;
         (head.end >= offset).then_some(Self { offset, stored_at: head.created_at })
     }
@@ -112,7 +112,7 @@ impl Judge {
 }
 
 /// Up to 0.2.0, only dead letters and the audit log tell.
-fn under_older_release(consumer: &Consumer<'_>, offset: i64) -> Result<Ending> {
+fn under_older_release(consumer: &Consumer<'_>, offset: Offset) -> Result<Ending> {
     let Consumer { tables, queue, partition, group } = *consumer;
     let Some(stored) = segment::holding(tables, partition.pid, offset) else { return Ok(Outcome::Settled.into()) };
     let frame = stored.frame(offset)?;

@@ -13,13 +13,13 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Kept, Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{MessageId, Timestamp};
+use queen_core::types::{MessageId, Offset, Timestamp};
 
 /// Number of members that are in memory at once.
 const PAGE: usize = 1000;
 
 /// Only this function writes a kept record.
-fn keep(reader: &Consumer<'_>, message_id: MessageId, offset: i64, ending: Ending, loss: Loss) {
+fn keep(reader: &Consumer<'_>, message_id: MessageId, offset: Offset, ending: Ending, loss: Loss) {
     let Consumer { tables, queue, partition, group } = *reader;
     let listed = flow_member::of_message(tables, queue.tenant, &queue.name, message_id);
     if listed.is_empty() {
@@ -69,9 +69,10 @@ pub(super) fn before_seek(queue: &Queue, group: &str) {
 }
 
 /// Keeps the results behind `after`. The caller has locked the position, so this misses no open acknowledgment, and an erasure misses no copy.
-pub fn before_rewind(reader: &Consumer<'_>, mut after: i64) {
-    let next_result =
-        |after: i64| job_value::first_result_since(reader.tables, reader.ids(), after + 1..=i64::MAX, Timestamp::MIN);
+pub fn before_rewind(reader: &Consumer<'_>, mut after: Offset) {
+    let next_result = |after: Offset| {
+        job_value::first_result_since(reader.tables, reader.ids(), after + 1..=Offset::MAX, Timestamp::MIN)
+    };
     if next_result(after).is_none() || !flow_member::any_in(reader.tables, reader.queue.tenant, &reader.queue.name) {
         return;
     }
@@ -85,7 +86,7 @@ pub fn before_rewind(reader: &Consumer<'_>, mut after: i64) {
 }
 
 /// Returns the last offset of the segment, or `None` if that is damaged or gone.
-fn keep_results_of_segment(reader: &Consumer<'_>, first: i64) -> Option<i64> {
+fn keep_results_of_segment(reader: &Consumer<'_>, first: Offset) -> Option<Offset> {
     let places = places(&segment::holding(reader.tables, reader.partition.pid, first)?).ok()?;
     for (&message_id, &Place { offset, .. }) in places.iter().filter(|(_, place)| place.offset >= first) {
         if let at @ Some(_) = job_value::completed_at(reader.tables, reader.ids(), offset) {
@@ -96,7 +97,7 @@ fn keep_results_of_segment(reader: &Consumer<'_>, first: i64) -> Option<i64> {
 }
 
 /// Visits the listed messages of a queue that a group has settled, with their ids, offsets and endings.
-fn each_ended(queue: &Queue, group: &str, visit: impl Fn(&Consumer<'_>, MessageId, i64, Ending)) {
+fn each_ended(queue: &Queue, group: &str, visit: impl Fn(&Consumer<'_>, MessageId, Offset, Ending)) {
     let visit_if_ended = |message_id, place: Place, reader: &Consumer<'_>, judge: &mut Judge| -> Result<()> {
         if let Stage::Ended(ending) = judge.stage(reader, place)? {
             visit(reader, message_id, place.offset, ending);

@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::{self, Stored};
 use queen_core::jobs::lifecycle::Stage;
-use queen_core::types::{MessageId, Micros, TenantId};
+use queen_core::types::{MessageId, Micros, Offset, TenantId};
 use std::collections::HashMap;
 
 /// Looks at many messages of one queue, within a short time.
@@ -33,7 +33,7 @@ pub(super) fn places(stored: &Stored) -> Result<HashMap<MessageId, Place>> {
 }
 
 /// Returns the microseconds until the last of the groups may get a message again that it has given back.
-pub fn rest_of_pause(readers: &[Consumer<'_>], offset: i64) -> Micros {
+pub fn rest_of_pause(readers: &[Consumer<'_>], offset: Offset) -> Micros {
     let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(offset) {
         State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_since(clock::now()),
         _ => Micros::ZERO,

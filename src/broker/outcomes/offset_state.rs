@@ -6,7 +6,7 @@ use crate::broker::position::{Consumer, Position};
 use crate::pg::process::clock;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::Ending;
-use queen_core::types::Timestamp;
+use queen_core::types::{Offset, Timestamp};
 
 pub enum OffsetState {
     /// A damaged or deleted message has no ending.
@@ -19,7 +19,7 @@ pub enum OffsetState {
 }
 
 impl OffsetState {
-    pub fn of(consumer: &Consumer<'_>, offset: i64) -> Self {
+    pub fn of(consumer: &Consumer<'_>, offset: Offset) -> Self {
         let now = clock::now();
         let is_removed = || offset <= segment::trimmed(consumer.tables, consumer.partition.pid);
         match consumer.state_of(offset) {
@@ -46,7 +46,7 @@ fn has_skipped_nothing(consumer: &Consumer<'_>) -> bool {
         && consumer.start() == segment::trimmed(consumer.tables, consumer.partition.pid)
 }
 
-fn ending(consumer: &Consumer<'_>, offset: i64) -> Option<Ending> {
+fn ending(consumer: &Consumer<'_>, offset: Offset) -> Option<Ending> {
     let ending = Judge::default().ending(consumer, Place::at(consumer, offset)?).ok()?;
     // Retention may have deleted the outcome meanwhile.
     Place::at(consumer, offset).map(|_| ending)

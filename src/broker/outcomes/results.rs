@@ -6,7 +6,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
 use crate::tables::outcomes::job_value::{self, JobValue, Kind};
 use queen_core::jobs::outcome::{JobResult, MAX_RESULT_BYTES};
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Offset};
 use queen_core::{id, limits};
 
 fn sealed(consumer: &Consumer<'_>, json: &str) -> Result<JobValue> {
@@ -17,7 +17,7 @@ fn sealed(consumer: &Consumer<'_>, json: &str) -> Result<JobValue> {
 
 /// Stores the result of a message that this transaction completes. A problem goes to the reader.
 #[cold]
-pub fn keep(consumer: &Consumer<'_>, offset: i64, result: &JobResult, attempts: i32, lease: Option<LeaseId>) {
+pub fn keep(consumer: &Consumer<'_>, offset: Offset, result: &JobResult, attempts: i32, lease: Option<LeaseId>) {
     let value = match result {
         JobResult::Value(json) | JobResult::ValueOfOnlyRun(json) => {
             sealed(consumer, json).map_err(|e| format!("the result was not stored: {}", e.message))
@@ -40,7 +40,7 @@ pub fn check_progress(json: &str) -> Result<()> {
 }
 
 /// Replaces the progress of a leased message.
-pub fn set_progress(consumer: &Consumer<'_>, offset: i64, json: &str) -> Result<()> {
+pub fn set_progress(consumer: &Consumer<'_>, offset: Offset, json: &str) -> Result<()> {
     job_value::put(consumer.tables, consumer.ids(), offset, Kind::Progress, &sealed(consumer, json)?);
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{MessageId, Micros};
+use queen_core::types::{MessageId, Micros, Offset};
 use std::collections::BTreeSet;
 
 /// Number of rows that are in memory at once.
@@ -32,7 +32,7 @@ impl<'a> Lookout<'a> {
 
     /// Stores the outcomes of the watched jobs in the segment that retention deletes next. Returns `false` if another
     /// transaction has locked one of them, so that the segment must stay for now.
-    pub fn before_deletion(&mut self, partition: &Partition, base: i64, if_unfinished: Outcome) -> bool {
+    pub fn before_deletion(&mut self, partition: &Partition, base: Offset, if_unfinished: Outcome) -> bool {
         let tables = self.tables;
         let Some(Ok(places)) = segment::holding(tables, partition.pid, base).as_ref().map(places) else { return true };
         let mut ids: Vec<MessageId> = places.keys().copied().collect();

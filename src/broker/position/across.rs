@@ -11,7 +11,7 @@ use crate::tables::position::cursor::{self, Cursor, LockedCursor};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::position::parallel_cursor;
 use crate::tables::storage::segment;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
 pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<(GroupNo, PartitionNo)> {
@@ -51,8 +51,8 @@ pub fn move_all(
     tables: &Tables,
     gid: GroupNo,
     pids: &[PartitionNo],
-    target: &impl Fn(PartitionNo, &[Delivery]) -> i64,
-    moved: &mut impl FnMut(PartitionNo, i64, Option<(&Cursor, &Cursor)>),
+    target: &impl Fn(PartitionNo, &[Delivery]) -> Offset,
+    moved: &mut impl FnMut(PartitionNo, Offset, Option<(&Cursor, &Cursor)>),
 ) {
     let mut parallel = Vec::new();
     for &pid in pids {
@@ -62,7 +62,11 @@ pub fn move_all(
             parallel.push(pid);
             continue;
         }
-        let before = if let LockedCursor::Held(cursor) = &locked { cursor } else { &Cursor::initial(gid, pid, -1) };
+        let before = if let LockedCursor::Held(cursor) = &locked {
+            cursor
+        } else {
+            &Cursor::initial(gid, pid, Offset::BEFORE_FIRST)
+        };
         let after = before.restarted_after(target(pid, &[]));
         cursor::replace(tables, &after);
         moved(pid, after.committed, Some((before, &after)));

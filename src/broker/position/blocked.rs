@@ -14,7 +14,7 @@ use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::{DeadLetterId, GroupNo, PartitionNo};
+use queen_core::types::{DeadLetterId, GroupNo, Offset, PartitionNo};
 use std::ops::RangeInclusive;
 
 /// What a dead letter means for the later messages of its key.
@@ -68,7 +68,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns whether an open dead letter blocks the key, or will do so at `offset` or before.
-    pub fn stops_up_to(&self, cursor: &Cursor, offset: i64) -> bool {
+    pub fn stops_up_to(&self, cursor: &Cursor, offset: Offset) -> bool {
         let ahead = || self.substitutes().of_places(cursor.committed + 1..=offset).into_iter();
         self.blocking_dead_letter(cursor).is_some()
             || ahead().filter_map(|one| one.reserved_for()).any(|id| self.waits_for(id))
@@ -91,7 +91,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the place in which the group gets the message at `offset`. Only that of a replay can be another offset.
-    pub fn place_of(&self, offset: i64) -> i64 {
+    pub fn place_of(&self, offset: Offset) -> Offset {
         let key = self.substitutes();
         let will_reach = |place| match self.position() {
             Position::Ordered(cursor) => {
@@ -105,7 +105,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the offset at which an ordered pop would begin, or `None` if the key is blocked.
-    pub(super) fn next_in_order(&self, cursor: &Cursor) -> Option<i64> {
+    pub(super) fn next_in_order(&self, cursor: &Cursor) -> Option<Offset> {
         if self.blocking_dead_letter(cursor).is_some() {
             return None;
         }
@@ -114,7 +114,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns `None` unless the message at `offset` is a taken replay.
-    pub fn replay_state(&self, offset: i64) -> Option<ReplayState> {
+    pub fn replay_state(&self, offset: Offset) -> Option<ReplayState> {
         let place = self.substitutes().of_replay(offset).filter(|one| one.is_taken)?.place;
         let reached = match self.position() {
             Position::Ordered(cursor) if cursor.replay_at == Some(offset) => return Some(ReplayState::Current),
@@ -137,7 +137,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the place in which a blocking group will get the dead message at `offset` again, after a seek back or a drop.
-    pub fn place_ahead(&self, offset: i64) -> Option<i64> {
+    pub fn place_ahead(&self, offset: Offset) -> Option<Offset> {
         if self.followers_of_dead_letter() == Followers::GoOn {
             return None;
         }
@@ -153,7 +153,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the place at which the cursor is held up.
-    pub fn held_place(&self) -> Option<i64> {
+    pub fn held_place(&self) -> Option<Offset> {
         if !self.group.may_have_blocked_keys() && !self.substitutes().may_exist() {
             return None;
         }
@@ -181,7 +181,7 @@ pub fn lock_if_blocked(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Optio
 }
 
 /// Returns the place at which the key waits, or will wait, for the dead letter of the message at `offset`. Takes no lock.
-pub fn place_awaiting(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: i64) -> Option<i64> {
+pub fn place_awaiting(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: Offset) -> Option<Offset> {
     // In this order, because a pop turns a reservation into a block.
     if let Some(place) = reserved_place(key, dlq_id, offset) {
         return Some(place);
@@ -190,29 +190,29 @@ pub fn place_awaiting(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: i64) -
 }
 
 /// Returns the place at which the key waits for this dead letter now.
-pub fn place_blocked_by(key: Substitutes<'_>, dlq_id: DeadLetterId) -> Option<i64> {
+pub fn place_blocked_by(key: Substitutes<'_>, dlq_id: DeadLetterId) -> Option<Offset> {
     let cursor = cursor::newest(key.tables, key.group.gid, key.pid)?;
     (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
 }
 
 /// Returns the place that is reserved for the dead letter of the message at `offset`, which may be a replay.
-pub fn reserved_place(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: i64) -> Option<i64> {
-    let is_reserved = |&place: &i64| key.reserved_for(place) == Some(dlq_id);
+pub fn reserved_place(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: Offset) -> Option<Offset> {
+    let is_reserved = |&place: &Offset| key.reserved_for(place) == Some(dlq_id);
     Some(offset).filter(is_reserved).or_else(|| key.of_replay(offset).map(|one| one.place).filter(is_reserved))
 }
 
 /// Returns the first place in `from..=trimmed` that has outlasted its original, because a dead letter or an unfinished replay
 /// belongs there.
-pub fn first_deleted_place(key: Substitutes<'_>, from: i64, trimmed: i64) -> Option<i64> {
+pub fn first_deleted_place(key: Substitutes<'_>, from: Offset, trimmed: Offset) -> Option<Offset> {
     let is_owed =
         |one: &Substitute| one.reserved_for().is_some() || (one.replay_at > Some(trimmed) && key.can_take(one));
     // Reservations follow each other, so this seldom reads all rows.
-    let first_upto = |last: i64| key.of_places(from..=last).into_iter().find(is_owed);
+    let first_upto = |last: Offset| key.of_places(from..=last).into_iter().find(is_owed);
     first_upto(from.min(trimmed)).or_else(|| first_upto(trimmed)).map(|one| one.place)
 }
 
 /// Lets the replays of a place stand in it from now on. The last decision supersedes the others.
-pub fn take(key: Substitutes<'_>, place: i64) {
+pub fn take(key: Substitutes<'_>, place: Offset) {
     for replay in key.of_places(place..=place).into_iter().filter(|one| key.can_take(one)) {
         key.update(replay.taken());
     }
@@ -228,9 +228,9 @@ pub fn overrule_discards(key: Substitutes<'_>, decision: Substitute) {
 
 /// Prepares for a locked cursor to start anew behind the offset `upto`. An unfinished replay is left untaken, so that it
 /// comes at its own offset if no pop reaches its place.
-pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
+pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: Offset) {
     let mut awaited = Vec::from_iter(cursor.blocked_by.map(|id| (cursor.committed, id)));
-    for one in key.of_places(cursor.committed.min(upto) + 1..=i64::MAX) {
+    for one in key.of_places(cursor.committed.min(upto) + 1..=Offset::MAX) {
         if let Some(id) = one.reserved_for() {
             awaited.push((one.place, id));
             key.delete(one);
@@ -252,11 +252,11 @@ pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
 }
 
 /// A parallel position that begins behind `upto` gets each message at its own offset.
-pub fn untake_after(key: Substitutes<'_>, upto: i64) {
-    untake_in(key, upto + 1..=i64::MAX);
+pub fn untake_after(key: Substitutes<'_>, upto: Offset) {
+    untake_in(key, upto + 1..=Offset::MAX);
 }
 
-fn untake_in(key: Substitutes<'_>, places: RangeInclusive<i64>) {
+fn untake_in(key: Substitutes<'_>, places: RangeInclusive<Offset>) {
     for replay in key.of_places(places).into_iter().filter(|one| one.is_taken && !one.is_empty()) {
         key.update(replay.untaken());
     }
@@ -264,13 +264,13 @@ fn untake_in(key: Substitutes<'_>, places: RangeInclusive<i64>) {
 
 /// Frees a locked cursor that a parallel position is about to replace. Returns the reserved places that are still
 /// ahead of it, which that position must leave out.
-pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) -> Vec<i64> {
+pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) -> Vec<Offset> {
     let mut upto = cursor.committed;
     while key.reserved_for(upto + 1).is_some() {
         upto += 1;
     }
-    let ahead = key.of_places(upto + 1..=i64::MAX).into_iter();
-    let dead: Vec<i64> = ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect();
+    let ahead = key.of_places(upto + 1..=Offset::MAX).into_iter();
+    let dead: Vec<Offset> = ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect();
     before_restart(key, cursor, upto);
     let mut after = upto;
     for &place in &dead {

@@ -36,7 +36,7 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::{GroupNo, LeaseId, Micros, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionNo, TenantId, Timestamp};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -99,9 +99,9 @@ pub enum Locked<'a> {
 /// What a pop would find now.
 pub struct Outlook {
     /// The offset of the first new message that it may read, or `None` if it can read none.
-    pub next: Option<i64>,
+    pub next: Option<Offset>,
     /// The offset of a message whose pop was rolled back.
-    pub rolled_back: Option<i64>,
+    pub rolled_back: Option<Offset>,
     /// The time of the next redelivery, or at which to look again.
     pub again_at: Option<Timestamp>,
     /// Whether an open transaction is in the way, so that a pop could not even put the partition off.
@@ -160,7 +160,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the offset after which the group begins if it has never read the partition.
-    pub fn start(&self) -> i64 {
+    pub fn start(&self) -> Offset {
         let Consumer { tables, partition, group, .. } = *self;
         let trimmed = segment::trimmed(tables, partition.pid);
         if self.starts_at_oldest() {
@@ -172,7 +172,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the offset behind which all messages are new for the group, if their times do not tell.
-    pub fn start_offset(&self) -> Option<i64> {
+    pub fn start_offset(&self) -> Option<Offset> {
         self.group.starts_with_new.then(|| start_offset::find(self.tables, self.group.gid, self.partition.pid))?
     }
 
@@ -278,7 +278,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the offset behind which the group's next pop will look for new messages.
-    pub fn received_upto(&self) -> i64 {
+    pub fn received_upto(&self) -> Offset {
         let (gid, pid) = self.ids();
         (parallel_cursor::newest(self.tables, gid, pid).map(|newest| newest.received.upto))
             .or_else(|| cursor::newest(self.tables, gid, pid).map(|cursor| cursor.committed))
@@ -311,7 +311,7 @@ impl<'a> Consumer<'a> {
 
     /// Keeps the group from popping the message at `offset` until this transaction ends. Returns `false` if an open
     /// transaction may have popped it already.
-    pub fn hold_back(&self, offset: i64) -> bool {
+    pub fn hold_back(&self, offset: Offset) -> bool {
         let (gid, pid) = self.ids();
         if self.has_parallel_engine() {
             let is_held = parallel::hold_back(self, offset);

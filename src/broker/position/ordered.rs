@@ -6,7 +6,7 @@ use crate::pg::process::clock;
 use crate::pg::values::row::IfLocked;
 use crate::tables::position::cursor::{self, Cursor, LockedCursor};
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::Timestamp;
+use queen_core::types::{Offset, Timestamp};
 
 /// A cursor that this transaction has locked, or has the right to create as long as this value lives.
 pub struct HeldCursor {
@@ -36,7 +36,7 @@ impl HeldCursor {
 
 impl Consumer<'_> {
     /// Returns the last offset of another transaction's lease, if that blocks the partition because it is ordered.
-    pub fn blocked_upto(&self, now: Timestamp) -> Option<i64> {
+    pub fn blocked_upto(&self, now: Timestamp) -> Option<Offset> {
         let (gid, pid) = self.ids();
         (!self.may_share()).then(|| cursor::leased_upto(self.tables, gid, pid, now)).flatten()
     }
@@ -57,7 +57,7 @@ impl Consumer<'_> {
     }
 
     /// Locks the cursor if it pauses for a message at `offset` or before. Never waits.
-    pub fn lock_pause_up_to(&self, offset: i64) -> Option<Cursor> {
+    pub fn lock_pause_up_to(&self, offset: Offset) -> Option<Cursor> {
         let (gid, pid) = self.ids();
         let is_pausing = |cursor: &Cursor| {
             cursor.not_before.is_some_and(|end| end > clock::now())
@@ -76,7 +76,8 @@ impl Consumer<'_> {
 pub(super) fn unsettled(cursor: &Cursor, now: Timestamp) -> Vec<Delivery> {
     let Cursor { gid, pid, .. } = *cursor;
     let committed = cursor.leased_after();
-    let mut ends: Vec<i64> = cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();
+    let mut ends: Vec<Offset> =
+        cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();
     let retried = cursor.deliveries.retried();
     ends.extend(retried);
     if !ends.is_empty() || cursor.replay_at.is_some() || cursor.not_before.is_some_and(|end| end > now) {

@@ -19,7 +19,7 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
-use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, Timestamp};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: Micros = Micros::from_millis(50);
@@ -30,7 +30,7 @@ pub struct HeldReceived<'a> {
     /// The state that [`Self::write`] stores.
     pub received: Received,
     /// The ranges whose pop was rolled back. They stay in `received` for the next pop unless this one takes them back.
-    pub rolled_back: Vec<(i64, i64)>,
+    pub rolled_back: Vec<(Offset, Offset)>,
     /// The seek that has set the position, if no pop has moved it since.
     pub moved_by: Origin,
     /// For the group's first parallel pop: the ordered cursor that it replaces, and [`allow_first_pop`]'s lock.
@@ -48,7 +48,7 @@ impl<'a> HeldReceived<'a> {
         let _locks = [Guard::exclusive(Resource::ParallelCursor(gid, pid), IfLocked::Wait)?, not_moved];
         let mut held = Self {
             consumer: *consumer,
-            received: Received::starting_after(-1),
+            received: Received::starting_after(Offset::BEFORE_FIRST),
             rolled_back: Vec::new(),
             moved_by: Origin::NONE,
             first: None,
@@ -202,14 +202,14 @@ pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
 }
 
 /// Returns the ranges of `received` whose pop is open or was rolled back. No committed delivery lists them.
-pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: Timestamp) -> (i64, Vec<Delivery>) {
+pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: Timestamp) -> (Offset, Vec<Delivery>) {
     let (gid, pid) = consumer.ids();
     let received = parallel_cursor::without_committed_pops(consumer.tables, gid, pid, received);
     (received.upto, received.taken.iter().map(|taken| Delivery::new(gid, pid, now, taken.first, taken.last)).collect())
 }
 
 /// Returns the ranges that other open transactions have taken, each with its transaction.
-fn taken_by_others(consumer: &Consumer<'_>) -> impl Iterator<Item = (i64, i64, InProgress)> {
+fn taken_by_others(consumer: &Consumer<'_>) -> impl Iterator<Item = (Offset, Offset, InProgress)> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     parallel_cursor::newest(tables, gid, pid).into_iter().flat_map(move |newest| {
         let listed = parallel_cursor::listed(tables, gid, pid, &newest);
@@ -218,7 +218,7 @@ fn taken_by_others(consumer: &Consumer<'_>) -> impl Iterator<Item = (i64, i64, I
 }
 
 /// Returns the other open transaction that has moved the position past `offset`, by a pop or a cancel.
-pub fn taker_of(consumer: &Consumer<'_>, offset: i64) -> Option<InProgress> {
+pub fn taker_of(consumer: &Consumer<'_>, offset: Offset) -> Option<InProgress> {
     taken_by_others(consumer).find(|&(first, last, _)| (first..=last).contains(&offset)).map(|(_, _, other)| other)
 }
 
@@ -230,14 +230,14 @@ pub fn exclude_pops(gid: GroupNo) {
 
 /// Returns the lowest offset whose lease or pause ends after `since`, or whose pop is open. Returns `None` for an ordered
 /// partition, in which age retention does not look at leases.
-pub fn first_in_use(consumer: &Consumer<'_>, since: Timestamp) -> Option<i64> {
+pub fn first_in_use(consumer: &Consumer<'_>, since: Timestamp) -> Option<Offset> {
     let (gid, pid) = consumer.ids();
     let open = taken_by_others(consumer).map(|(first, ..)| first).min();
     open.into_iter().chain(delivery::first_due_after(consumer.tables, gid, pid, since)).min()
 }
 
 /// See [`Consumer::hold_back`].
-pub(super) fn hold_back(consumer: &Consumer<'_>, offset: i64) -> bool {
+pub(super) fn hold_back(consumer: &Consumer<'_>, offset: Offset) -> bool {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     share(Resource::ParallelCursor(gid, pid), IfLocked::Wait);
     let is_free = |delivery: Delivery| {

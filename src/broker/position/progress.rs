@@ -26,11 +26,11 @@ use crate::tables::storage::segment;
 pub use due::Due;
 pub use neighbours::each_of_neighbours;
 use queen_core::delivery::ack::Lease;
-use queen_core::types::{LeaseId, PartitionNo, Timestamp};
+use queen_core::types::{LeaseId, Offset, PartitionNo, Timestamp};
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
-    pub upto: i64,
+    pub upto: Offset,
     /// The ranges up to there that it has not settled, or else the [replay](Self::replay_at).
     pub unsettled: Vec<Delivery>,
     /// False if the group pops only by partition name, and has never named this one.
@@ -41,7 +41,7 @@ pub struct Progress {
 
 impl Progress {
     /// Returns the offset of the unsettled replay that comes before all messages behind `upto`.
-    pub fn replay_at(&self) -> Option<i64> {
+    pub fn replay_at(&self) -> Option<Offset> {
         self.ordered.as_ref()?.replay_at
     }
 }
@@ -60,7 +60,7 @@ impl Consumer<'_> {
     }
 
     /// Returns the offset up to which the group has settled all stored messages.
-    pub fn settled_upto(&self) -> i64 {
+    pub fn settled_upto(&self) -> Offset {
         let (tables, pid) = (self.tables, self.partition.pid);
         let Progress { upto, mut unsettled, .. } = self.progress(clock::now());
         unsettled.sort_unstable_by_key(|range| range.first);
@@ -73,11 +73,11 @@ impl Consumer<'_> {
         unsettled
             .iter()
             .find(has_messages)
-            .map_or_else(|| self.foreign_replays().pass(upto, i64::MAX), |range| upto.min(range.first - 1))
+            .map_or_else(|| self.foreign_replays().pass(upto, Offset::MAX), |range| upto.min(range.first - 1))
     }
 
     /// Unlike [`Self::progress`], this does not read all deliveries.
-    pub fn state_of(&self, offset: i64) -> State {
+    pub fn state_of(&self, offset: Offset) -> State {
         let (gid, pid) = self.ids();
         let stored = || delivery::holding(self.tables, gid, pid, offset).into_iter().collect();
         let (upto, unsettled) = match self.position() {
@@ -98,7 +98,7 @@ impl Consumer<'_> {
 
     /// Like [`Self::state_of`], but tells what the group's consumers have got. The lease of a conflating group also covers
     /// the messages that it skips, and its pause holds back all newer ones.
-    pub fn delivery_state_of(&self, offset: i64) -> State {
+    pub fn delivery_state_of(&self, offset: Offset) -> State {
         if !self.group.conflation || self.foreign_replays().contains(offset) {
             return self.state_of(offset);
         }
@@ -188,13 +188,13 @@ impl<'a> Readers<'a> {
 pub struct StoredRange {
     pub pid: PartitionNo,
     /// Offset of the first message that retention has not deleted.
-    pub first: i64,
+    pub first: Offset,
     /// Offset of the last message that was ever stored, or -1 if the partition has never had a message.
-    pub last: i64,
+    pub last: Offset,
     pub last_write_at: Option<Timestamp>,
     /// Caches the offset and the result of the last call of [`StoredRange::stored_at`], because consumer groups are
     /// often at the same offset.
-    cached_time: Option<(i64, Option<Timestamp>)>,
+    cached_time: Option<(Offset, Option<Timestamp>)>,
 }
 
 impl StoredRange {
@@ -206,18 +206,18 @@ impl StoredRange {
 
     fn of_summary(summary: &Summary) -> StoredRange {
         let Summary { pid, oldest_at, newest_at, totals } = *summary;
-        let first = totals.appended - totals.messages;
+        let first = totals.last_offset() + 1 - totals.messages;
         let has_messages = totals.messages > 0;
         StoredRange {
             pid,
             first,
-            last: totals.appended - 1,
+            last: totals.last_offset(),
             last_write_at: has_messages.then_some(newest_at),
             cached_time: has_messages.then_some((first, Some(oldest_at))),
         }
     }
 
-    pub fn stored_at(&mut self, tables: &Tables, offset: i64) -> Option<Timestamp> {
+    pub fn stored_at(&mut self, tables: &Tables, offset: Offset) -> Option<Timestamp> {
         match self.cached_time {
             _ if offset == self.last => self.last_write_at,
             Some((cached, time)) if cached == offset => time,
@@ -240,9 +240,9 @@ impl StoredRange {
 pub struct GroupProgress {
     /// The offset up to which the group is done with all messages of the partition. If a partition is consumed in
     /// parallel, messages finish out of order, so the group may also be done with messages after the offset `settled`.
-    pub settled: i64,
+    pub settled: Offset,
     /// Offset of the first message that waits for a consumer, or the partition's next offset if there is none.
-    pub first_pending: i64,
+    pub first_pending: Offset,
     /// Number of messages that the group still has to process, excluding leased ones.
     pub pending: i64,
     /// Number of leased messages.
@@ -313,7 +313,7 @@ impl GroupProgress {
     }
 
     /// Returns the progress of a group that has settled all messages up to `settled`, and received no others.
-    fn after(settled: i64, stored: &StoredRange) -> GroupProgress {
+    fn after(settled: Offset, stored: &StoredRange) -> GroupProgress {
         let pending = stored.last - settled;
         let (leases, due) = Default::default();
         GroupProgress { settled, first_pending: settled + 1, pending, processing: 0, lease: None, leases, due }

@@ -5,14 +5,14 @@ use crate::broker::storage::find_message::Found;
 use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::out_of_memory;
 use foldhash::HashMap;
-use queen_core::types::MessageId;
+use queen_core::types::{MessageId, Offset};
 use std::cell::RefCell;
 
 /// A message in the partition of its duplicate.
 #[derive(Clone, Copy)]
 pub struct Original {
     pub message_id: MessageId,
-    pub offset: i64,
+    pub offset: Offset,
 }
 
 impl From<Found> for Original {

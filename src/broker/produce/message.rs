@@ -1,6 +1,6 @@
 //! A pushed message, and the result of its push.
 
-use queen_core::types::{Id, MessageId, PartitionId, TenantId, Timestamp, TraceId};
+use queen_core::types::{Id, MessageId, Offset, PartitionId, TenantId, Timestamp, TraceId};
 
 use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
@@ -120,6 +120,6 @@ pub struct Pushed {
     /// The id of the stored message or, for a duplicate, of the original message.
     pub message_id: MessageId,
     pub partition_id: PartitionId,
-    pub offset: i64,
+    pub offset: Offset,
     pub duplicate: bool,
 }

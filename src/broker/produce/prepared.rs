@@ -16,6 +16,7 @@ use crate::tables::produce::timer::{self, NewTimer};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::secrets::envelope::KeyRing;
+use queen_core::types::Offset;
 
 /// Returns whether a timer can do the same as these pushes, which go to one partition.
 pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[usize]) -> bool {
@@ -62,7 +63,8 @@ pub(super) fn put_off(
             is_unique: false,
             now,
         });
-        results[i] = Some(Pushed { message_id, partition_id: partition.id, offset: -1, duplicate: false });
+        results[i] =
+            Some(Pushed { message_id, partition_id: partition.id, offset: Offset::BEFORE_FIRST, duplicate: false });
     }
     transaction::wake_worker_at(now);
     Ok(())

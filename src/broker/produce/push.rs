@@ -17,7 +17,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
-use queen_core::types::{MessageId, Micros, PartitionId, TenantId};
+use queen_core::types::{MessageId, Micros, Offset, PartitionId, TenantId};
 use queen_core::{deadline, limits, names};
 use std::collections::HashSet;
 
@@ -27,7 +27,7 @@ pub struct Deferred {
     pub duplicate: bool,
     /// For a duplicate, the partition and offset of the original message, or `None` if this transaction has not stored
     /// the original message yet.
-    pub original: Option<(PartitionId, i64)>,
+    pub original: Option<(PartitionId, Offset)>,
     /// The id that a duplicate gets if the commit stores it after all.
     pub own_id: Option<MessageId>,
 }

@@ -105,7 +105,7 @@ impl LonePushes<'_, '_> {
             Offer::Withdrawn(lock) => Some(lock),
             Offer::Stored { offset, offers } => {
                 note_company(offers);
-                for ((result, frame), offset) in self.results.iter_mut().zip(messages.frames()).zip(offset..) {
+                for ((result, frame), offset) in self.results.iter_mut().zip(messages.frames()).zip(offset.onward()) {
                     *result =
                         Some(Pushed { message_id: frame.id, partition_id: partition.id, offset, duplicate: false });
                 }

@@ -19,7 +19,7 @@ use crate::tables::storage::{segment, transaction_id};
 use queen_core::headers;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::PartitionNo;
+use queen_core::types::{Offset, PartitionNo};
 use std::cell::LazyCell;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ fn may_drop_duplicate(
     tables: &Tables,
     partition: &Partition,
     readers: &[Consumer<'_>],
-    offset: i64,
+    offset: Offset,
     caller: Caller,
     waits: impl Fn() -> bool,
 ) -> bool {
@@ -127,7 +127,7 @@ fn may_drop_duplicate(
     }
 }
 
-fn waits_for_all(readers: &[Consumer<'_>], offset: i64) -> bool {
+fn waits_for_all(readers: &[Consumer<'_>], offset: Offset) -> bool {
     readers.iter().all(|reader| is_waiting(reader, offset, &reader.state_of(offset)))
 }
 
@@ -160,19 +160,19 @@ pub fn is_ended_here(tables: &Tables, queue: &Queue, partition: &Partition, orig
 }
 
 /// An expiry does not count, because the duplicate has a deadline of its own.
-fn has_ended_here(reader: &Consumer<'_>, offset: i64) -> bool {
+fn has_ended_here(reader: &Consumer<'_>, offset: Offset) -> bool {
     let (gid, pid) = reader.ids();
     outcome::find_own(reader.tables, gid, pid, offset).is_some_and(|outcome| outcome != Outcome::Expired)
 }
 
 /// A group that reads a discarded message again will skip it, so that cannot do the work of a duplicate.
-fn state_as_original(reader: &Consumer<'_>, offset: i64) -> State {
+fn state_as_original(reader: &Consumer<'_>, offset: Offset) -> State {
     let is_skipped = reader.substitutes().in_place(offset).is_some_and(|one| one.is_empty()) && !reader.is_parallel();
     if is_skipped { State::Settled } else { reader.state_of(offset) }
 }
 
 /// Returns whether no consumer of the group has started the message, which has this state.
-fn is_waiting(reader: &Consumer<'_>, offset: i64, state: &State) -> bool {
+fn is_waiting(reader: &Consumer<'_>, offset: Offset, state: &State) -> bool {
     match state {
         State::Unsettled(delivery) if delivery.attempts > 0 => false,
         State::Settled => false,
@@ -207,7 +207,7 @@ pub fn waiting_twin(
 }
 
 /// Returns the payload of a message. Without its key, it stays encrypted.
-pub fn stored_payload(tables: &Tables, pid: PartitionNo, offset: i64) -> Result<Option<String>> {
+pub fn stored_payload(tables: &Tables, pid: PartitionNo, offset: Offset) -> Result<Option<String>> {
     let Some(stored) = segment::holding(tables, pid, offset) else { return Ok(None) };
     let frame = stored.frame(offset)?;
     let frame = frame.as_frame();

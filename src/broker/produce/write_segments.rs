@@ -23,19 +23,19 @@ use crate::tables::storage::{stored_time, transaction_id};
 use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
-use queen_core::types::{MessageId, Micros, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Micros, Offset, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 
 thread_local! {
     /// The first offset that this transaction has appended to each partition, for queues without a deduplication
     /// window.
-    static FIRST_OFFSETS: RefCell<HashMap<PartitionNo, i64>> = RefCell::default();
+    static FIRST_OFFSETS: RefCell<HashMap<PartitionNo, Offset>> = RefCell::default();
 }
 
 /// Returns the offset of the first message that this transaction has appended to the partition. On the transaction's
 /// first append to a partition, records `offset` as its first offset there, and returns `None`.
-fn first_offset(pid: PartitionNo, offset: i64) -> Option<i64> {
+fn first_offset(pid: PartitionNo, offset: Offset) -> Option<Offset> {
     FIRST_OFFSETS.with_borrow_mut(|first| match first.entry(pid) {
         Entry::Occupied(first) => Some(*first.get()),
         Entry::Vacant(none) => {
@@ -106,7 +106,7 @@ impl Writer<'_> {
 
     /// Waits for the open appends that have a key of these pushes, because they may still fail. Returns whether there
     /// was one.
-    fn wait_for_originals(&self, of_partition: &[usize], open_from: i64) -> bool {
+    fn wait_for_originals(&self, of_partition: &[usize], open_from: Offset) -> bool {
         let has_window = self.queue.options.dedup_window_seconds > 0;
         let checked =
             of_partition.iter().map(|&i| &self.pushes[i]).filter(|push| has_window || push.unique_until.is_some());
@@ -120,7 +120,7 @@ impl Writer<'_> {
         has_waited
     }
 
-    fn open_original(&self, key: &str, open_from: i64) -> Option<InProgress> {
+    fn open_original(&self, key: &str, open_from: Offset) -> Option<InProgress> {
         let Writer { tables, partition, .. } = *self;
         // A message without a key has its id as key.
         let id = id::parse_canonical(key).filter(|&id| {
@@ -233,7 +233,7 @@ impl Writer<'_> {
         end @ End { tail: before, open_from, .. }: End,
         created_at: Timestamp,
         results: &mut [Option<Pushed>],
-    ) -> Result<i64> {
+    ) -> Result<Offset> {
         let Writer { tables, pushes, partition, sealer, .. } = *self;
         let without_id = fresh.iter().filter(|&&i| pushes[i].id.is_none()).count();
         let mut next_id = if without_id > 0 {

@@ -15,7 +15,7 @@ use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
 use queen_core::id;
-use queen_core::types::{LeaseId, PartitionId, TenantId};
+use queen_core::types::{LeaseId, Offset, PartitionId, TenantId};
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -105,7 +105,7 @@ pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Stat
 }
 
 /// Returns the offset of the message with this transaction id, if `lease` is live and has delivered it.
-pub fn find_leased(consumer: &Consumer<'_>, lease: LeaseId, transaction_id: &str) -> Result<Option<i64>> {
+pub fn find_leased(consumer: &Consumer<'_>, lease: LeaseId, transaction_id: &str) -> Result<Option<Offset>> {
     match consumer.position() {
         Position::Unread => Ok(None),
         Position::Ordered(cursor) => ordered_offsets::find_leased(consumer, &cursor, lease, transaction_id),

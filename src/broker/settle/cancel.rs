@@ -24,7 +24,7 @@ use crate::tables::produce::{job_alias, timer};
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, Offset, TenantId};
 use serde_json::json;
 
 /// The outcome of [`cancel`].
@@ -133,7 +133,7 @@ fn cancel_message(
 
 /// Settles the message at `offset`. Waits for a transaction that cancels or acknowledges it or one of its neighbours, but
 /// not for one that has popped it.
-fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
+fn settle(consumer: &Consumer<'_>, offset: Offset) -> Result<CancelResult> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let is_parallel = consumer.is_parallel();
     // A cancel may leave room below a limit, and pops get the messages before it only after its commit.
@@ -191,7 +191,7 @@ pub(super) const MAX_EARLIER_ROWS: i64 = 100;
 
 /// Moves the position past a message that no pop has, and lists the unread messages before it for later pops. Returns
 /// `false` if the group has received the message.
-fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: i64) -> bool {
+fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: Offset) -> bool {
     let ((gid, pid), now, first) = (consumer.ids(), clock::now(), held.received.upto + 1);
     let is_rolled_back = held.rolled_back.iter().any(|&(first, last)| (first..=last).contains(&offset));
     if is_rolled_back {
@@ -199,7 +199,7 @@ fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: 
     } else if offset >= first {
         held.received.take_upto(offset);
         let size = 1 + (offset - first) / MAX_EARLIER_ROWS;
-        for first in (first..offset).step_by(size as usize) {
+        for first in first.through(offset - 1).step_by(size as usize) {
             delivery::insert(consumer.tables, &Delivery::new(gid, pid, now, first, (first + size - 1).min(offset - 1)));
         }
         delivery_hints::add(consumer.tables, consumer.group, pid, clock::now());

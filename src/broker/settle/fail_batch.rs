@@ -55,7 +55,7 @@ fn file_range(
     let cursor = consumer.lock_ordered_lease(lease);
     let followers = cursor.as_ref().map_or(Followers::GoOn, |_| consumer.followers_of_dead_letter());
     let mut blocking = Vec::new();
-    for offset in range.first..=range.last {
+    for offset in range.first.through(range.last) {
         interrupts::check();
         if let Some(found) = span.message(offset)?
             && let State::Unsettled(delivery) = consumer.delivery_state_of(offset)

@@ -19,7 +19,7 @@ use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
 use queen_core::options::WorkerRetries;
-use queen_core::types::{DeadLetterId, Micros, Timestamp};
+use queen_core::types::{DeadLetterId, Micros, Offset, Timestamp};
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -124,7 +124,7 @@ pub fn pause_end(
 }
 
 /// Counts a failure after which the message at `offset` is retried, and keeps what the consumer has said about it.
-pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack<'_>, now: Timestamp) {
+pub fn keep_error(consumer: &Consumer<'_>, offset: Offset, failures: i32, ack: &Ack<'_>, now: Timestamp) {
     retry_counts::add_one(consumer.group.gid);
     if ack.error.or(ack.job).or(ack.traceback).is_none() {
         return;
@@ -138,7 +138,7 @@ pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack
 }
 
 /// Keeps what the consumer has said when it gave the message at `offset` back until `due_at`, without a failure.
-pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: i64, due_at: Timestamp, text: Option<&str>) {
+pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: Offset, due_at: Timestamp, text: Option<&str>) {
     if let Some(text) = text.filter(|text| !text.trim().is_empty()) {
         let reason = failure_text::error(&consumer.queue.options, text);
         wait_reason::replace(consumer.tables, consumer.ids(), offset, due_at, &reason);
@@ -146,7 +146,7 @@ pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: i64, due_at: Timestamp,
 }
 
 /// Records a final failure. A dead letter cannot tell of it, because it may be deleted, or never be filed.
-pub fn note_death(consumer: &Consumer<'_>, offset: i64) {
+pub fn note_death(consumer: &Consumer<'_>, offset: Offset) {
     let (gid, pid) = consumer.ids();
     outcome::record(consumer.tables, gid, pid, offset, offset, Outcome::Dead, None);
 }

@@ -18,7 +18,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::{GroupNo, LeaseId, Micros, PartitionId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, pid: PartitionNo, lease: LeaseId) -> Option<Subscription> {
@@ -112,7 +112,7 @@ pub fn find_message(
     tenant: TenantId,
     lease: LeaseId,
     transaction_id: &str,
-) -> Result<Option<(ConsumerRows, i64)>> {
+) -> Result<Option<(ConsumerRows, Offset)>> {
     let mut found = Vec::new();
     for (gid, pid) in position::of_lease(tables, lease) {
         if let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, pid)?
@@ -180,8 +180,8 @@ pub fn release(tables: &Tables, tenant: TenantId, lease: LeaseId) -> Result<i64>
 /// A range of offsets in one partition whose lease was extended.
 pub struct Renewed {
     pub pid: PartitionNo,
-    pub first: i64,
-    pub last: i64,
+    pub first: Offset,
+    pub last: Offset,
     pub expires_at: Timestamp,
 }
 

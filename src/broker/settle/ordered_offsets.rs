@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::tables::position::cursor::Cursor;
 use queen_core::delivery::ack::AckedOffset;
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Offset};
 
 /// `span` has the [`delivered`] messages.
 pub(super) fn find(
@@ -25,7 +25,7 @@ pub(super) fn find(
 
 /// Finds a message that the last pop has not delivered, to recognise one that is settled already. `after` is the offset
 /// before the delivered messages.
-fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transaction_id: &str) -> Result<AckedOffset> {
+fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: Offset, transaction_id: &str) -> Result<AckedOffset> {
     let found = find_message::find(consumer.tables, cursor.pid, transaction_id)?;
     // At its own offset, a taken replay would move the cursor past all the messages that have waited for it.
     match found.iter().find_map(|one| consumer.replay_state(one.offset)) {
@@ -37,14 +37,14 @@ fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transactio
     let free = match &cursor.lease {
         _ if cursor.is_held_up() => cursor.committed,
         Some(_) => after,
-        None => i64::MAX,
+        None => Offset::MAX,
     };
     let above = found.iter().map(|f| f.offset).find(|&offset| offset > cursor.committed && offset <= free);
     let former = find_message::former_owner(consumer.tables, cursor.pid, transaction_id);
-    let is_settled = |offset: &i64| *offset <= cursor.committed;
+    let is_settled = |offset: &Offset| *offset <= cursor.committed;
     let below = found.iter().map(|f| f.offset).find(is_settled).or(former.filter(is_settled));
     // If the key was settled before, this may be a repeat. It must not complete a message that nobody has processed.
-    let may_be_processed = |&offset: &i64| {
+    let may_be_processed = |&offset: &Offset| {
         cursor.deliveries.attempts_of(offset) > 0
             && cursor.retries == 0
             && cursor.not_before.is_none()
@@ -77,7 +77,7 @@ pub(super) fn find_leased(
     cursor: &Cursor,
     lease: LeaseId,
     transaction_id: &str,
-) -> Result<Option<i64>> {
+) -> Result<Option<Offset>> {
     if cursor.live_lease(clock::now()).is_none_or(|live| live.id != lease) {
         return Ok(None);
     }
@@ -87,7 +87,7 @@ pub(super) fn find_leased(
 
 /// Returns the offset before the first message that the lease has delivered, and that of the last one. A conflating
 /// group has got only the last.
-pub(super) fn delivered(consumer: &Consumer<'_>, cursor: &Cursor) -> (i64, i64) {
+pub(super) fn delivered(consumer: &Consumer<'_>, cursor: &Cursor) -> (Offset, Offset) {
     let after = cursor.leased_after();
     let end = cursor.lease.as_ref().map_or(after, |lease| lease.batch_end);
     (if consumer.group.conflation { after.max(end - 1) } else { after }, end)

@@ -23,7 +23,7 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
-use queen_core::types::{LeaseId, Micros, QueueNo, TenantId, Timestamp};
+use queen_core::types::{LeaseId, Micros, Offset, QueueNo, TenantId, Timestamp};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -
     let stored = stored(tables, &leased)?;
     let spans = spans(&leased, &stored)?;
     // Maps the offset of each acknowledged message to its index in `acks`, with one map per `delivery` row.
-    let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
+    let mut acked: Vec<BTreeMap<Offset, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
     for (n, ack) in acks.iter().enumerate() {
         let place = find(&spans, ack.transaction_id)?;
@@ -85,18 +85,19 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -
         }
         is_released &= acked.len() as i64 == delivery.messages();
     }
-    let result = |(ack, place): (&Ack<'_>, Option<(usize, i64)>)| match place.map(|(_, offset)| verdicts.get(&offset)) {
-        Some(Some(verdict)) => Ok(AckResult {
-            success: true,
-            lease_released: is_released,
-            dlq: *verdict == Verdict::DeadLetter,
-            dropped: *verdict == Verdict::Dropped,
-            settled: i64::from(matches!(verdict, Verdict::Completed | Verdict::DeadLetter | Verdict::Dropped)),
-            ..AckResult::default()
-        }),
-        Some(None) => Ok(refused(INVALID_LEASE)),
-        None => result_of_other(consumer, ack),
-    };
+    let result =
+        |(ack, place): (&Ack<'_>, Option<(usize, Offset)>)| match place.map(|(_, offset)| verdicts.get(&offset)) {
+            Some(Some(verdict)) => Ok(AckResult {
+                success: true,
+                lease_released: is_released,
+                dlq: *verdict == Verdict::DeadLetter,
+                dropped: *verdict == Verdict::Dropped,
+                settled: i64::from(matches!(verdict, Verdict::Completed | Verdict::DeadLetter | Verdict::Dropped)),
+                ..AckResult::default()
+            }),
+            Some(None) => Ok(refused(INVALID_LEASE)),
+            None => result_of_other(consumer, ack),
+        };
     acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
 }
 
@@ -138,7 +139,7 @@ fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<ClaimedSegment>]) -> Resu
 
 /// Searches the message ranges `spans` for the message that its producer has named `transaction_id`, and returns the
 /// index of its range and its offset in the partition.
-fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>> {
+fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, Offset)>> {
     for (at, span) in spans.iter().enumerate() {
         if let Some(offset) = span.find(transaction_id)? {
             return Ok(Some((at, offset)));
@@ -179,7 +180,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
 }
 
 /// Removes messages from a locked delivery.
-pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTreeSet<i64>) {
+pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTreeSet<Offset>) {
     delete(consumer, delivery);
     for (first, last) in without(delivery.first, delivery.last, offsets) {
         delivery_hints::store_rest(consumer, &Delivery { first, last, ..*delivery }, delivery.due_at);
@@ -346,7 +347,7 @@ pub(super) fn find_leased(
     consumer: &Consumer<'_>,
     among: Option<LeaseId>,
     transaction_id: &str,
-) -> Result<Option<(LeaseId, i64)>> {
+) -> Result<Option<(LeaseId, Offset)>> {
     let leased = leased(consumer, among);
     let stored = stored(consumer.tables, &leased)?;
     Ok(find(&spans(&leased, &stored)?, transaction_id)?.and_then(|(at, offset)| Some((leased[at].lease?, offset))))

@@ -10,7 +10,7 @@ use crate::tables::settle::refused_job;
 use crate::tables::workers::worker_report;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
-use queen_core::types::{LeaseId, Micros, TenantId};
+use queen_core::types::{LeaseId, Micros, Offset, TenantId};
 
 /// Returns whether a worker other than the asking one can run a job of this type.
 pub fn has_handler(
@@ -37,7 +37,7 @@ pub struct Refusal<'a> {
 
 impl Refusal<'_> {
     /// Returns the pause of a leased job, or `None` if it becomes a dead letter.
-    pub fn judge(&self, consumer: &Consumer<'_>, offset: i64) -> Option<Micros> {
+    pub fn judge(&self, consumer: &Consumer<'_>, offset: Offset) -> Option<Micros> {
         let Consumer { tables, queue, group, .. } = *consumer;
         let noted = refused_job::add(tables, consumer.ids(), offset, self.lease);
         if !noted.is_repeated

@@ -23,7 +23,7 @@ use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::QueueOptions;
-use queen_core::types::{MessageId, Micros, TenantId};
+use queen_core::types::{MessageId, Micros, Offset, TenantId};
 use serde_json::json;
 
 /// The outcome of [`run_now`]. Of several groups, the greatest counts.
@@ -138,7 +138,7 @@ pub(super) fn would_be_duplicate(
     Ok(key.is_shared || pending::has_key_of(&push) || stored.transpose()?.flatten().is_some())
 }
 
-fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
+fn end_pause(consumer: &Consumer<'_>, offset: Offset) -> Outcome {
     loop {
         let delivery = match consumer.delivery_state_of(offset) {
             State::Settled => return Outcome::Done,
@@ -163,7 +163,7 @@ fn is_pausing(consumer: &Consumer<'_>, delivery: Delivery) -> bool {
 }
 
 /// Returns `false` if another transaction has changed the delivery first.
-fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: i64) -> bool {
+fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: Offset) -> bool {
     let is_held = delivery::lock(consumer.tables, delivery, IfLocked::Wait) == Lock::Held;
     if is_held {
         parallel::remove(consumer, delivery, &[offset].into());
@@ -173,7 +173,7 @@ fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: i64)
 }
 
 /// Returns `false` if another transaction has changed the cursor first.
-fn end_ordered_pause(consumer: &Consumer<'_>, offset: i64) -> bool {
+fn end_ordered_pause(consumer: &Consumer<'_>, offset: Offset) -> bool {
     let Position::Ordered(before) = consumer.lock_for_ack() else { return false };
     let now = clock::now();
     let (conflates, first) = (consumer.group.conflation, before.first_held_offset(consumer.group.conflation));

@@ -8,7 +8,7 @@ use crate::tables::storage::{overlap, segment};
 use queen_core::delivery::lease_keys::Key;
 use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, Timestamp};
 use std::cell::OnceCell;
 
 /// The stored messages of a lease. They are decompressed only for a chosen key or a dead letter, and then stay in the cache,
@@ -16,13 +16,13 @@ use std::cell::OnceCell;
 pub struct Span<'s> {
     segments: Vec<(&'s ClaimedSegment, OnceCell<Frames>)>,
     /// The offsets of the messages without a chosen key, sorted by id.
-    by_id: Vec<(MessageId, i64)>,
+    by_id: Vec<(MessageId, Offset)>,
     /// Those of the others, sorted by the hash of the key.
-    by_hash: Vec<(u64, i64)>,
+    by_hash: Vec<(u64, Offset)>,
 }
 
 impl<'s> Span<'s> {
-    pub fn new(segments: &'s [ClaimedSegment], committed: i64, end: i64) -> Result<Span<'s>> {
+    pub fn new(segments: &'s [ClaimedSegment], committed: Offset, end: Offset) -> Result<Span<'s>> {
         let (mut by_id, mut by_hash) = (Vec::new(), Vec::new());
         for segment in segments {
             for (offset, key) in segment.keys(committed + 1, end)? {
@@ -38,7 +38,7 @@ impl<'s> Span<'s> {
     }
 
     /// Returns the offset of the first message in the lease that has this transaction id.
-    pub fn find(&self, wanted: &str) -> Result<Option<i64>> {
+    pub fn find(&self, wanted: &str) -> Result<Option<Offset>> {
         if let Some(offset) = id::parse_canonical(wanted).and_then(|id| offsets_of(&self.by_id, id).next()) {
             return Ok(Some(offset));
         }
@@ -52,12 +52,12 @@ impl<'s> Span<'s> {
     }
 
     /// Returns `None` if no segment of the lease has this offset.
-    pub fn message(&self, offset: i64) -> Result<Option<Found>> {
+    pub fn message(&self, offset: Offset) -> Result<Option<Found>> {
         Ok(self.frame(offset)?.map(|(frame, stored_at)| Found { frame: frame.clone(), stored_at }))
     }
 
     /// Returns a message, and the time at which it was stored.
-    fn frame(&self, offset: i64) -> Result<Option<(&OwnedFrame, Timestamp)>> {
+    fn frame(&self, offset: Offset) -> Result<Option<(&OwnedFrame, Timestamp)>> {
         let found = self.segments.get(self.segments.partition_point(|(segment, _)| segment.end < offset));
         let Some((segment, cell)) = found.filter(|(segment, _)| segment.base <= offset) else { return Ok(None) };
         let frames = match cell.get() {
@@ -68,13 +68,13 @@ impl<'s> Span<'s> {
     }
 }
 
-fn offsets_of<K: Ord + Copy>(sorted: &[(K, i64)], key: K) -> impl Iterator<Item = i64> {
+fn offsets_of<K: Ord + Copy>(sorted: &[(K, Offset)], key: K) -> impl Iterator<Item = Offset> {
     let from = sorted.partition_point(|entry| entry.0 < key);
     sorted[from..].iter().take_while(move |entry| entry.0 == key).map(|entry| entry.1)
 }
 
 /// Reads the segments that contain a partition's messages at the offsets `committed + 1..=end`.
-pub fn span_segments(tables: &Tables, pid: PartitionNo, committed: i64, end: i64) -> Result<Vec<ClaimedSegment>> {
+pub fn span_segments(tables: &Tables, pid: PartitionNo, committed: Offset, end: Offset) -> Result<Vec<ClaimedSegment>> {
     let mut stored: Vec<ClaimedSegment> = Vec::new();
     if end > committed {
         // Skip the first messages of the lease if retention has deleted them.

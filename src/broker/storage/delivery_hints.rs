@@ -35,7 +35,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Due, DueHint, Hint};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
-use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, Timestamp};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -61,7 +61,7 @@ pub fn due_at(queue: &Queue, created_at: Timestamp) -> Timestamp {
 pub struct Appended {
     /// The end before the first open append. The hints of open appends do not count, because those may fail.
     pub before: segment::Tail,
-    pub end: i64,
+    pub end: Offset,
     pub messages: i64,
     pub created_at: Timestamp,
     /// Earlier than `created_at` if that is [ahead](crate::tables::storage::stored_time) of the clock.
@@ -128,7 +128,7 @@ pub fn move_group(
     tables: &Tables,
     group: &Subscription,
     pids: &[PartitionNo],
-    target: impl Fn(PartitionNo, &[Delivery]) -> i64,
+    target: impl Fn(PartitionNo, &[Delivery]) -> Offset,
 ) {
     position::move_all(tables, group.gid, pids, &target, &mut |pid, upto, cursors| match cursors {
         Some((before, after)) if group.registered => move_to_cursor(tables, group, before.hinted_at(), after),
@@ -226,7 +226,7 @@ const MESSAGES_PER_TURN: i64 = 16;
 fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     let Some(lease) = &cursor.lease else { return false };
     let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
-    let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
+    let turn_after = |offset: Offset| (offset + 1).messages_before() / MESSAGES_PER_TURN;
     // Pops try partitions in the order of their delivery hints, oldest first, and waste a lookup on each leased one, so
     // a leased partition with a backlog moves to the end of that order unless it is at the very front. A partition
     // whose message was redelivered goes behind the other waiting partitions, so that a failing message does not hold

@@ -9,12 +9,12 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, QueueNo, Timestamp};
 
 /// The offset, the id and the storage time of a message that was found by its transaction id.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
-    pub offset: i64,
+    pub offset: Offset,
     pub message_id: MessageId,
     pub created_at: Timestamp,
 }
@@ -26,7 +26,7 @@ pub fn find(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result<Vec<Found
 
 /// Returns the partition and offset of the queue's message with this id. Only for an id without a tag, as releases up
 /// to 0.1.0 have stored them, does it try every partition.
-pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: MessageId) -> Result<Option<(Partition, i64)>> {
+pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: MessageId) -> Result<Option<(Partition, Offset)>> {
     let Some(time) = id::time_of(message_id) else { return Ok(None) };
     let partitions: Box<dyn Iterator<Item = Partition>> = match PartitionTag::of(message_id) {
         Some(tag) => {
@@ -85,6 +85,6 @@ pub fn duplicate(tables: &Tables, pid: PartitionNo, wanted: &str, since: Timesta
 }
 
 /// Returns the offset of the last settled message whose unique key was used again, so that [`find`] misses it.
-pub fn former_owner(tables: &Tables, pid: PartitionNo, key: &str) -> Option<i64> {
+pub fn former_owner(tables: &Tables, pid: PartitionNo, key: &str) -> Option<Offset> {
     transaction_id::last_given_up(tables, pid, transaction_hash(key))
 }

@@ -10,7 +10,7 @@ use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
-use queen_core::types::{MessageId, Micros, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Micros, Offset, PartitionNo, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
@@ -35,11 +35,11 @@ fn own_hash(message_id: MessageId) -> u64 {
 }
 
 /// Returns offset and id of the late messages among those of a segment.
-fn late(base: i64, ids: impl Iterator<Item = MessageId>, created_at: Timestamp) -> Vec<(i64, MessageId)> {
-    (base..).zip(ids).filter(|&(_, id)| !is_found_by_time(id, created_at)).collect()
+fn late(base: Offset, ids: impl Iterator<Item = MessageId>, created_at: Timestamp) -> Vec<(Offset, MessageId)> {
+    base.onward().zip(ids).filter(|&(_, id)| !is_found_by_time(id, created_at)).collect()
 }
 
-fn blocks(messages: &[(i64, MessageId)]) -> impl Iterator<Item = &[(i64, MessageId)]> {
+fn blocks(messages: &[(Offset, MessageId)]) -> impl Iterator<Item = &[(Offset, MessageId)]> {
     messages.chunk_by(|(_, a), (_, b)| a.block(BLOCK_BITS) == b.block(BLOCK_BITS))
 }
 
@@ -47,7 +47,7 @@ fn blocks(messages: &[(i64, MessageId)]) -> impl Iterator<Item = &[(i64, Message
 pub fn insert(
     tables: &Tables,
     pid: PartitionNo,
-    base: i64,
+    base: Offset,
     ids: impl Iterator<Item = MessageId>,
     created_at: Timestamp,
 ) {
@@ -73,7 +73,7 @@ pub fn delete(tables: &Tables, stored: &Stored, parsed: &Segment<'_>) {
 }
 
 /// Returns the offset of a message that shares its row. A row of its own is found like that of a transaction id.
-pub fn find_in_block(tables: &Tables, pid: PartitionNo, message_id: MessageId) -> Result<Option<i64>> {
+pub fn find_in_block(tables: &Tables, pid: PartitionNo, message_id: MessageId) -> Result<Option<Offset>> {
     for offset in transaction_id::candidates(tables, pid, block_hash(message_id)) {
         let Some(stored) = segment::holding(tables, pid, offset) else { continue };
         let parsed = stored.parse()?;

@@ -12,7 +12,7 @@ use queen_core::headers::Headers;
 use queen_core::input;
 use queen_core::replay::replay_headers::{CAUSATION_ID, ORIGINAL_TRANSACTION_ID, has_replay_prefix};
 use queen_core::segment::Frame;
-use queen_core::types::{MessageId, PartitionId, TenantId, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionId, TenantId, Timestamp};
 
 /// The ids that a message keeps through replays and repairs.
 pub struct Original {
@@ -44,7 +44,7 @@ pub fn of(tenant: TenantId, frame: &Frame<'_>, stored_at: Timestamp) -> Original
 }
 
 /// Returns `None` if no message is stored there.
-pub fn at(tables: &Tables, tenant: TenantId, partition_id: PartitionId, offset: i64) -> Result<Option<Original>> {
+pub fn at(tables: &Tables, tenant: TenantId, partition_id: PartitionId, offset: Offset) -> Result<Option<Original>> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
     rights::require_for_partition(&queue.name, None)?;
     let Some(stored) = segment::holding(tables, partition.pid, offset) else { return Ok(None) };

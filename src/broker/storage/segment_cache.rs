@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::tables::storage::segment::{Head, Stored};
 use queen_core::delivery::lease_keys::{Key, LeaseKeys};
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, transaction_hash};
-use queen_core::types::{PartitionNo, Timestamp};
+use queen_core::types::{Offset, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ pub type Frames = Rc<Vec<OwnedFrame>>;
 
 struct CachedSegment {
     pid: PartitionNo,
-    base: i64,
+    base: Offset,
     created_at: Timestamp,
     bytes: usize,
     frames: Frames,
@@ -36,8 +36,8 @@ pub enum Content {
 }
 
 pub struct ClaimedSegment {
-    pub base: i64,
-    pub end: i64,
+    pub base: Offset,
+    pub end: Offset,
     pub created_at: Timestamp,
     pub content: Content,
 }
@@ -62,8 +62,8 @@ impl ClaimedSegment {
     }
 
     /// Returns whether the producer has chosen the transaction id of a message at the offsets `first..=last`.
-    pub fn has_keys(&self, first: i64, last: i64) -> bool {
-        let mut places = (self.base.max(first)..=self.end.min(last)).map(|offset| (offset - self.base) as usize);
+    pub fn has_keys(&self, first: Offset, last: Offset) -> bool {
+        let mut places = self.base.max(first).through(self.end.min(last)).map(|offset| (offset - self.base) as usize);
         match &self.content {
             Content::Stored(stored) => {
                 stored.parse().is_ok_and(|parsed| places.any(|i| parsed.hash(i).is_some_and(|hash| hash != 0)))
@@ -75,12 +75,12 @@ impl ClaimedSegment {
     }
 
     /// Returns the offsets `first..=last` that the segment has, each with its transaction id. Decompresses nothing.
-    pub fn keys(&self, first: i64, last: i64) -> Result<impl Iterator<Item = (i64, Key)>> {
+    pub fn keys(&self, first: Offset, last: Offset) -> Result<impl Iterator<Item = (Offset, Key)>> {
         let (parsed, frames) = match &self.content {
             Content::Stored(stored) => (Some(stored.parse()?), &[][..]),
             Content::Decoded(frames) => (None, &frames[..]),
         };
-        Ok((self.base.max(first)..=self.end.min(last)).filter_map(move |offset| {
+        Ok(self.base.max(first).through(self.end.min(last)).filter_map(move |offset| {
             let i = (offset - self.base) as usize;
             let (id, hash) = match &parsed {
                 Some(parsed) => (parsed.id(i)?, parsed.hash(i).filter(|&hash| hash != 0)),
@@ -91,7 +91,13 @@ impl ClaimedSegment {
     }
 
     /// Adds the transaction ids at the offsets `first..=last` to `keys`, and stops at the first offset that repeats one.
-    pub fn first_repeat(&self, pid: PartitionNo, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
+    pub fn first_repeat(
+        &self,
+        pid: PartitionNo,
+        first: Offset,
+        last: Offset,
+        keys: &mut LeaseKeys,
+    ) -> Result<Option<Offset>> {
         Ok(self.keys(first, last)?.find(|&(_, key)| !keys.add(pid, key)).map(|(offset, _)| offset))
     }
 
@@ -105,7 +111,7 @@ impl ClaimedSegment {
 
     /// Spares a pop that calls [`each_frame`] several times, up to the offset `last`, from decompressing each time.
     /// Does nothing unless the messages fit into `free_bytes`, which it lowers.
-    pub fn unpack(&mut self, last: i64, free_bytes: &mut usize) -> Result<()> {
+    pub fn unpack(&mut self, last: Offset, free_bytes: &mut usize) -> Result<()> {
         let Content::Stored(stored) = &self.content else { return Ok(()) };
         let (raw_bytes, has_rest) = (stored.parse()?.raw_len(), last < self.end);
         let needed_bytes = raw_bytes + stored.frames as usize * size_of::<OwnedFrame>();
@@ -123,11 +129,17 @@ impl ClaimedSegment {
     /// Finds how many messages at the offsets `from..=upto` fit into `limit` bytes. Returns the offset of the last
     /// message within the byte limit, and the total size of the messages that fit. If `first_always_fits` is true, the
     /// first message is included even if it exceeds the byte limit.
-    pub fn fitting(&self, from: i64, upto: i64, limit: usize, first_always_fits: bool) -> Result<(i64, usize)> {
+    pub fn fitting(
+        &self,
+        from: Offset,
+        upto: Offset,
+        limit: usize,
+        first_always_fits: bool,
+    ) -> Result<(Offset, usize)> {
         let first = self.base.max(from);
         let walk = |size_of: &dyn Fn(usize) -> Result<usize>| {
             let mut bytes = 0;
-            for offset in first..=upto {
+            for offset in first.through(upto) {
                 let more = size_of((offset - self.base) as usize)?;
                 if bytes + more > limit && !(first_always_fits && offset == first) {
                     return Ok((offset - 1, bytes));
@@ -167,7 +179,7 @@ pub fn load(pid: PartitionNo, head: Head, load: impl FnOnce() -> Stored) -> Clai
 }
 
 /// Returns the message at `offset`, or `None` if its segment is not in the cache.
-pub fn cached_message(pid: PartitionNo, base: i64, created_at: Timestamp, offset: i64) -> Option<OwnedFrame> {
+pub fn cached_message(pid: PartitionNo, base: Offset, created_at: Timestamp, offset: Offset) -> Option<OwnedFrame> {
     CACHE.with_borrow(|kept| {
         let known = kept.iter().find(|k| k.pid == pid && k.base == base && k.created_at == created_at)?;
         known.frames.get(usize::try_from(offset - base).ok()?).cloned()
@@ -176,7 +188,7 @@ pub fn cached_message(pid: PartitionNo, base: i64, created_at: Timestamp, offset
 
 /// Returns the first offset of the cached segment that contains `offset`. The segment may not exist any more, because
 /// retention may have deleted it since it was cached.
-pub fn base_of(pid: PartitionNo, offset: i64) -> Option<i64> {
+pub fn base_of(pid: PartitionNo, offset: Offset) -> Option<Offset> {
     CACHE.with_borrow(|kept| {
         kept.iter()
             .rfind(|k| k.pid == pid && (k.base..k.base + k.frames.len() as i64).contains(&offset))
@@ -185,7 +197,7 @@ pub fn base_of(pid: PartitionNo, offset: i64) -> Option<i64> {
 }
 
 /// Decodes one message of a segment without decoding the others.
-pub fn single(stored: &Stored, offset: i64) -> Result<ClaimedSegment> {
+pub fn single(stored: &Stored, offset: Offset) -> Result<ClaimedSegment> {
     let frames = Rc::new(vec![stored.frame(offset)?]);
     Ok(ClaimedSegment { base: offset, end: offset, created_at: stored.created_at, content: Content::Decoded(frames) })
 }
@@ -194,11 +206,11 @@ pub fn single(stored: &Stored, offset: i64) -> Result<ClaimedSegment> {
 /// offset `last`, because the next pop needs its remaining messages.
 pub fn each_frame(
     segment: &ClaimedSegment,
-    first: i64,
-    last: i64,
-    mut visit: impl FnMut(i64, &Frame<'_>) -> Result<()>,
+    first: Offset,
+    last: Offset,
+    mut visit: impl FnMut(Offset, &Frame<'_>) -> Result<()>,
 ) -> Result<()> {
-    let offsets = segment.base.max(first)..=segment.end.min(last);
+    let offsets = segment.base.max(first).through(segment.end.min(last));
     match &segment.content {
         Content::Decoded(frames) => {
             for offset in offsets {

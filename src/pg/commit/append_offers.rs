@@ -32,7 +32,7 @@ use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::bell::{self, Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::Lock;
 use pgrx::pg_sys;
-use queen_core::types::PartitionNo;
+use queen_core::types::{Offset, PartitionNo};
 use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
@@ -68,7 +68,7 @@ pub(in crate::pg) struct Slot {
 /// Where an offer is stored.
 #[derive(Clone, Copy)]
 struct Place {
-    offset: i64,
+    offset: Offset,
     /// The number of offers in the append.
     offers: usize,
     predecessor_count: usize,
@@ -77,7 +77,7 @@ struct Place {
 
 impl Default for Place {
     fn default() -> Self {
-        Self { offset: 0, offers: 0, predecessor_count: 0, predecessors: [Default::default(); _] }
+        Self { offset: Offset::FIRST, offers: 0, predecessor_count: 0, predecessors: [Default::default(); _] }
     }
 }
 
@@ -99,7 +99,7 @@ fn tag(pid: PartitionNo) -> u64 {
 
 pub enum Offer {
     /// Another session has committed the messages from `offset` on, as one of so many offers.
-    Stored { offset: i64, offers: usize },
+    Stored { offset: Offset, offers: usize },
     /// The caller must store them itself. This is the result of its last attempt to lock.
     Withdrawn(Lock),
 }
@@ -251,7 +251,7 @@ pub fn take(pid: PartitionNo, mut accepts: impl FnMut(&Messages) -> bool) -> Vec
 }
 
 /// Records that the offers are stored in this order, from `offset` on, behind at most [`MAX_PREDECESSORS`].
-pub fn place(taken: &[Taken], offset: i64, predecessors: &[pg_sys::VirtualTransactionId]) {
+pub fn place(taken: &[Taken], offset: Offset, predecessors: &[pg_sys::VirtualTransactionId]) {
     let mut place = Place { offset, offers: taken.len(), predecessor_count: predecessors.len(), ..Place::default() };
     place.predecessors[..predecessors.len()].copy_from_slice(predecessors);
     for offer in taken {

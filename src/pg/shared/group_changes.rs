@@ -3,7 +3,7 @@
 //! needless reads.
 
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, Offset, PartitionNo, QueueNo};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 
 #[derive(Default)]
@@ -31,14 +31,14 @@ fn slot(gid: GroupNo, pid: PartitionNo) -> Option<&'static Moves> {
     MOVES.by_hash(area::hash(gid.raw().wrapping_mul(1_000_003).wrapping_add(pid.raw())))
 }
 
-pub fn note_move(gid: GroupNo, pid: PartitionNo, offset: i64) {
+pub fn note_move(gid: GroupNo, pid: PartitionNo, offset: Offset) {
     if let Some(moves) = slot(gid, pid) {
-        moves.furthest.fetch_max(offset, SeqCst);
+        moves.furthest.fetch_max(offset.raw(), SeqCst);
         moves.count.fetch_add(1, SeqCst);
     }
 }
 
 /// Returns a number that changes with a position, and an offset that no such change has passed.
-pub fn moves(gid: GroupNo, pid: PartitionNo) -> Option<(u64, i64)> {
-    slot(gid, pid).map(|moves| (moves.count.load(SeqCst), moves.furthest.load(SeqCst)))
+pub fn moves(gid: GroupNo, pid: PartitionNo) -> Option<(u64, Offset)> {
+    slot(gid, pid).map(|moves| (moves.count.load(SeqCst), Offset::new(moves.furthest.load(SeqCst))))
 }

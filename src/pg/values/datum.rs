@@ -4,7 +4,7 @@
 use crate::pg::values::jsonb;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
-use queen_core::types::{Id, Micros, Number, Timestamp};
+use queen_core::types::{Id, Micros, Number, Offset, Timestamp};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +114,17 @@ impl From<Timestamp> for Value<'_> {
 impl<Of> From<Id<Of>> for Value<'_> {
     fn from(id: Id<Of>) -> Self {
         Value::Uuid(id.raw())
+    }
+}
+
+impl Bigint for Offset {
+    #[inline]
+    fn from_bigint(number: i64) -> Self {
+        Self::new(number)
+    }
+    #[inline]
+    fn to_bigint(self) -> i64 {
+        self.raw()
     }
 }
 

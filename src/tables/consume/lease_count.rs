@@ -12,7 +12,7 @@ use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::unix_time;
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, LeaseId, Micros, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -52,8 +52,8 @@ pub struct Full {
 struct Row {
     lease: LeaseId,
     pid: PartitionNo,
-    first: i64,
-    last: i64,
+    first: Offset,
+    last: Offset,
     /// The end of the lease, or `None` if an open transaction has written or deleted the row.
     end: Option<Timestamp>,
 }
@@ -183,7 +183,7 @@ fn run_length(rows: &[Row]) -> usize {
 fn distinct_messages(rows: &[Row]) -> i64 {
     let mut ranges: Vec<_> = rows.iter().map(|row| (row.pid, row.first, row.last)).collect();
     ranges.sort_unstable();
-    let (mut messages, mut counted) = (0, (PartitionNo::MIN, i64::MIN));
+    let (mut messages, mut counted) = (0, (PartitionNo::MIN, Offset::MIN));
     for (pid, first, last) in ranges {
         let upto = if pid == counted.0 { counted.1.max(first - 1) } else { first - 1 };
         messages += (last - upto).max(0);

@@ -16,19 +16,19 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, KindHash, PartitionId, TenantId, Timestamp};
+use queen_core::types::{DeadLetterId, KindHash, Offset, PartitionId, TenantId, Timestamp};
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
 /// deleting this dead letter, waits until that transaction ends. Does not wait for a transaction that only updates the
 /// dead letter, because waiting could deadlock.
-fn is_filed(tables: &Tables, partition_id: PartitionId, transaction_id: &str, group: &str, offset: i64) -> bool {
+fn is_filed(tables: &Tables, partition_id: PartitionId, transaction_id: &str, group: &str, offset: Offset) -> bool {
     let table = tables.dead_letter_record().borrow();
     loop {
         let keys = [
             eq(1, partition_id),
             eq(2, Value::Int8(transaction_hash(transaction_id) as i64)),
-            eq(3, Value::Int8(offset)),
+            eq(3, offset),
             eq(4, Value::Text(group)),
         ];
         let (mut deleted, mut inserted) = (None, None);
@@ -79,7 +79,7 @@ pub fn reopen(r: &Record) -> Option<DeadLetterId> {
     let args = [
         uuid(r.partition_id).into(),
         (transaction_hash(&r.transaction_id) as i64).into(),
-        r.offset.into(),
+        spi::int8(r.offset),
         r.group.as_str().into(),
         r.error.as_deref().into(),
         r.reason.as_str().into(),
@@ -432,7 +432,7 @@ pub(in crate::tables) fn delete(
             qid: spi::read_int8(&row[3])?.unwrap_or_default(),
             partition_id: spi::read_id(&row[4])?.unwrap_or_default(),
             group: row[5].value()?.unwrap_or_default(),
-            offset: row[6].value()?.unwrap_or_default(),
+            offset: spi::read_int8(&row[6])?.unwrap_or_default(),
         };
         Ok((row[1].value()? == Some(true)).then_some(address))
     };
@@ -508,16 +508,17 @@ pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = PartitionId> {
 }
 
 /// Returns whether at least one consumer group has a dead letter for this message.
-pub fn is_filed_by_any(tables: &Tables, partition_id: PartitionId, transaction_id: &str, offset: i64) -> bool {
+pub fn is_filed_by_any(tables: &Tables, partition_id: PartitionId, transaction_id: &str, offset: Offset) -> bool {
     let table = tables.dead_letter_record().borrow();
     let hash = transaction_hash(transaction_id) as i64;
-    let keys = [eq(1, partition_id), eq(2, Value::Int8(hash)), eq(3, Value::Int8(offset))];
+    let keys = [eq(1, partition_id), eq(2, Value::Int8(hash)), eq(3, offset)];
     table.scan(0, &keys, Visibility::CommittedNow).forward().is_some()
 }
 
 /// Returns the offsets of a partition's messages for which at least one consumer group has a dead letter.
-pub fn offsets(partition_id: PartitionId) -> std::collections::HashSet<i64> {
+pub fn offsets(partition_id: PartitionId) -> std::collections::HashSet<Offset> {
     let statement = "SELECT at_offset FROM queen.dead_letter_record WHERE partition_id = $1";
-    let offsets = spi::select("reading dead letters", statement, &[uuid(partition_id).into()], |row| row[1].value());
+    let offsets =
+        spi::select("reading dead letters", statement, &[uuid(partition_id).into()], |row| spi::read_int8(&row[1]));
     offsets.into_iter().flatten().collect()
 }

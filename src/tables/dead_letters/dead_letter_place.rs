@@ -10,13 +10,13 @@ use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, MessageId, PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, MessageId, Offset, PartitionId, TenantId};
 
 pub struct Place {
     pub dlq_id: DeadLetterId,
     pub partition_id: PartitionId,
     pub group: String,
-    pub offset: i64,
+    pub offset: Offset,
     pub message_id: MessageId,
     pub may_be_replay: bool,
 }
@@ -45,7 +45,7 @@ pub fn of(ids: &[DeadLetterId]) -> Vec<Place> {
             dlq_id: read_id(&row[1])?.unwrap_or_default(),
             partition_id: read_id(&row[2])?.unwrap_or_default(),
             group: row[3].value()?.unwrap_or_default(),
-            offset: row[4].value()?.unwrap_or_default(),
+            offset: spi::read_int8(&row[4])?.unwrap_or_default(),
             message_id: read_id(&row[5])?.unwrap_or_default(),
             may_be_replay: has_replay_prefix(&row[6].value::<String>()?.unwrap_or_default()),
         })
@@ -67,27 +67,27 @@ pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(DeadLetterId, usize
 }
 
 /// Asks `queen.first_place`, also about the replays of the running statement.
-pub fn first_offset(partition_id: PartitionId, group: &str, message_id: MessageId, offset: i64) -> Option<i64> {
+pub fn first_offset(partition_id: PartitionId, group: &str, message_id: MessageId, offset: Offset) -> Option<Offset> {
     let statement = "SELECT first_offset::text FROM queen.first_place($1::uuid, $2, $3::uuid, $4::bigint)";
     let args: [&str; 4] = [&id::format(partition_id), group, &id::format(message_id), &offset.to_string()];
     let [first] = spi::first_row_now("reading the audit log", statement, &args)?;
-    first?.parse().ok()
+    first?.parse().ok().map(Offset::new)
 }
 
 /// Returns whether the group has a dead letter of any status for this message.
-pub fn exists(tables: &Tables, partition_id: PartitionId, group: &str, transaction_id: &str, offset: i64) -> bool {
+pub fn exists(tables: &Tables, partition_id: PartitionId, group: &str, transaction_id: &str, offset: Offset) -> bool {
     let table = tables.dead_letter_record().borrow();
     let keys = [
         eq(1, partition_id),
         eq(2, Value::Int8(transaction_hash(transaction_id) as i64)),
-        eq(3, Value::Int8(offset)),
+        eq(3, offset),
         eq(4, Value::Text(group)),
     ];
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().is_some()
 }
 
 /// Returns the sorted offsets of a group's dead letters, or `None` if the partition has more than `limit`.
-pub fn offsets(tables: &Tables, partition_id: PartitionId, group: &str, mut limit: usize) -> Option<Vec<i64>> {
+pub fn offsets(tables: &Tables, partition_id: PartitionId, group: &str, mut limit: usize) -> Option<Vec<Offset>> {
     let table = tables.dead_letter_record().borrow();
     let mut scan = table.scan(0, &[eq(1, partition_id)], Visibility::LatestSnapshot);
     let mut offsets = Vec::new();

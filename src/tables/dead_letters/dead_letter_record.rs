@@ -9,7 +9,9 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, KindHash, MessageId, PartitionId, QueueNo, TenantId, Timestamp, TraceId};
+use queen_core::types::{
+    DeadLetterId, KindHash, MessageId, Offset, PartitionId, QueueNo, TenantId, Timestamp, TraceId,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<DeadLetterId> = Column::at(0);
@@ -19,7 +21,7 @@ pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
 pub(in crate::tables) const PARTITION: Column<&str> = Column::at(4);
 pub(in crate::tables) const PARTITION_ID: Column<PartitionId> = Column::at(5);
 pub(in crate::tables) const CONSUMER_GROUP: Column<&str> = Column::at(6);
-pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(7);
+pub(in crate::tables) const AT_OFFSET: Column<Offset> = Column::at(7);
 pub(in crate::tables) const HEADERS: Column<&[u8]> = Column::at(11);
 pub(in crate::tables) const ENQUEUED_AT: Column<Timestamp> = Column::at(17);
 pub(in crate::tables) const FAILED_AT: Column<Timestamp> = Column::at(19);
@@ -35,7 +37,7 @@ stored_record! {
     partition: String = "partition",
     partition_id: PartitionId = "partition_id",
     group: String = "consumer_group",
-    offset: i64 = "at_offset",
+    offset: Offset = "at_offset",
     message_id: MessageId = "message_id",
     transaction_id: String = "transaction_id",
     payload: Vec<u8> = "payload",
@@ -141,7 +143,7 @@ impl Record {
             Value::Text(&self.partition),
             self.partition_id.into(),
             Value::Text(&self.group),
-            Value::Int8(self.offset),
+            self.offset.into(),
             self.message_id.into(),
             Value::Text(&self.transaction_id),
             payload,

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId, Timestamp};
+use queen_core::types::{DeadLetterId, Offset, PartitionId, QueueNo, TenantId, Timestamp};
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
@@ -21,7 +21,7 @@ pub struct Address {
     pub qid: QueueNo,
     pub partition_id: PartitionId,
     pub group: String,
-    pub offset: i64,
+    pub offset: Offset,
 }
 
 impl Address {
@@ -157,7 +157,7 @@ pub fn may_have_open(tables: &Tables, partition_id: PartitionId) -> bool {
 }
 
 /// Counts a group's open dead letters in a partition, at the offsets that are wanted.
-pub fn count_open(tables: &Tables, partition_id: PartitionId, group: &str, is_wanted: impl Fn(i64) -> bool) -> i64 {
+pub fn count_open(tables: &Tables, partition_id: PartitionId, group: &str, is_wanted: impl Fn(Offset) -> bool) -> i64 {
     let table = tables.dead_letter_record().borrow();
     let mut scan = table.scan(BY_MESSAGE, &[eq(1, partition_id)], Visibility::LatestSnapshot);
     let mut count = 0;
@@ -180,7 +180,7 @@ pub fn lock_earlier(tables: &Tables, record: &Record) -> Option<State> {
     let keys = [
         eq(1, record.partition_id),
         eq(2, Value::Int8(transaction_hash(&record.transaction_id) as i64)),
-        eq(3, Value::Int8(record.offset)),
+        eq(3, record.offset),
         eq(4, Value::Text(&record.group)),
     ];
     let (tid, state) =

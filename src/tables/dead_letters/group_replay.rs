@@ -9,17 +9,17 @@ use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::storage::segment;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{Offset, PartitionNo, QueueNo};
 use std::ops::RangeInclusive;
 
 const PID: Column<PartitionNo> = Column::at(1);
-const AT_OFFSET: Column<i64> = Column::at(2);
+const AT_OFFSET: Column<Offset> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
-pub fn insert(tables: &Tables, replays: &[(QueueNo, PartitionNo, i64, &str)]) {
+pub fn insert(tables: &Tables, replays: &[(QueueNo, PartitionNo, Offset, &str)]) {
     for &(qid, pid, offset, group) in replays {
-        tables.group_replay().borrow().insert(&[qid.into(), pid.into(), Value::Int8(offset), Value::Text(group)]);
+        tables.group_replay().borrow().insert(&[qid.into(), pid.into(), offset.into(), Value::Text(group)]);
         // An announcement clears the caches of all sessions. It is needless if an earlier row has outlasted the insert.
         if partitions_between(tables, qid, &(PartitionNo::NONE..=PartitionNo::MAX), 2).len() < 2 {
             rare_feature::announce();
@@ -41,7 +41,7 @@ pub fn partitions_between(
 }
 
 /// Returns partition and offset of the replays for a group's name.
-pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(PartitionNo, i64)> {
+pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(PartitionNo, Offset)> {
     let table = tables.group_replay().borrow();
     let mut scan = table.scan(0, &[eq(1, group.qid)], Visibility::CommittedNow);
     std::iter::from_fn(|| {
@@ -87,7 +87,7 @@ pub struct Foreign<'a> {
 impl Foreign<'_> {
     /// Visits the replays in order, with whether the group passes each, until `visit` returns `false`. A substitute
     /// overrules the mark of its offset.
-    fn each(self, offsets: RangeInclusive<i64>, mut visit: impl FnMut(i64, bool) -> bool) {
+    fn each(self, offsets: RangeInclusive<Offset>, mut visit: impl FnMut(Offset, bool) -> bool) {
         let Self { tables, group, pid } = self;
         let (mut from, upto) = offsets.into_inner();
         while let Some(substitute) = (Substitutes { tables, group, pid }).first_replay_in(from..=upto)
@@ -102,7 +102,7 @@ impl Foreign<'_> {
     }
 
     /// Returns `false` if `visit` has.
-    fn each_marked(self, offsets: RangeInclusive<i64>, visit: &mut impl FnMut(i64, bool) -> bool) -> bool {
+    fn each_marked(self, offsets: RangeInclusive<Offset>, visit: &mut impl FnMut(Offset, bool) -> bool) -> bool {
         if offsets.is_empty() || !may_be_in(self.tables, self.group.qid) {
             return true;
         }
@@ -110,8 +110,8 @@ impl Foreign<'_> {
         let keys = [
             eq(1, self.group.qid),
             eq(2, self.pid),
-            cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
-            cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
+            cmp(3, Compare::GreaterOrEqual, *offsets.start()),
+            cmp(3, Compare::LessOrEqual, *offsets.end()),
         ];
         let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
         std::iter::from_fn(|| {
@@ -120,7 +120,7 @@ impl Foreign<'_> {
         .all(|(offset, is_foreign)| visit(offset, is_foreign))
     }
 
-    pub fn first_in(self, offsets: RangeInclusive<i64>) -> Option<i64> {
+    pub fn first_in(self, offsets: RangeInclusive<Offset>) -> Option<Offset> {
         let mut first = None;
         self.each(offsets, |offset, is_foreign| {
             first = is_foreign.then_some(offset);
@@ -129,12 +129,12 @@ impl Foreign<'_> {
         first
     }
 
-    pub fn contains(self, offset: i64) -> bool {
+    pub fn contains(self, offset: Offset) -> bool {
         self.first_in(offset..=offset).is_some()
     }
 
     /// Returns the first and the last offset of each range between the foreign messages.
-    pub fn cut_out(self, mut first: i64, last: i64) -> Vec<(i64, i64)> {
+    pub fn cut_out(self, mut first: Offset, last: Offset) -> Vec<(Offset, Offset)> {
         let mut ranges = Vec::new();
         self.each(first..=last, |offset, is_foreign| {
             if is_foreign {
@@ -147,7 +147,7 @@ impl Foreign<'_> {
         ranges
     }
 
-    pub fn count(self, offsets: RangeInclusive<i64>) -> i64 {
+    pub fn count(self, offsets: RangeInclusive<Offset>) -> i64 {
         let mut count = 0;
         self.each(offsets, |_, is_foreign| {
             count += i64::from(is_foreign);
@@ -157,7 +157,7 @@ impl Foreign<'_> {
     }
 
     /// Returns the last offset of the foreign messages that directly follow `after`, or `after` if none does.
-    pub fn pass(self, mut after: i64, upto: i64) -> i64 {
+    pub fn pass(self, mut after: Offset, upto: Offset) -> Offset {
         self.each(after + 1..=upto, |offset, is_foreign| {
             let is_next = is_foreign && offset == after + 1;
             after += i64::from(is_next);

@@ -3,7 +3,7 @@
 use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
-use queen_core::types::{DeadLetterId, PartitionId, PlanId, Timestamp};
+use queen_core::types::{DeadLetterId, Offset, PartitionId, PlanId, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -46,19 +46,23 @@ pub fn partitions_of_open_canaries() -> HashSet<PartitionId> {
 /// Marks the messages of open canaries at these offsets as failed again, unless `is_completed` holds for group and offset.
 pub fn fail_canaries_unless(
     partition_id: PartitionId,
-    first: i64,
-    last: i64,
-    is_completed: impl Fn(&str, i64) -> bool,
+    first: Offset,
+    last: Offset,
+    is_completed: impl Fn(&str, Offset) -> bool,
 ) {
     let statement = "SELECT i.plan_id, i.n, i.consumer_group, i.at_offset FROM queen.replay_plan p \
           CROSS JOIN LATERAL (SELECT * FROM queen.replay_item WHERE plan_id = p.plan_id AND n < p.canary OFFSET 0) i \
           WHERE p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done') \
             AND i.to_partition_id = $1 AND i.at_offset BETWEEN $2 AND $3 AND NOT i.failed_again";
-    let items =
-        spi::query("reading canaries", statement, &[uuid(partition_id).into(), first.into(), last.into()], |row| {
+    let items = spi::query(
+        "reading canaries",
+        statement,
+        &[uuid(partition_id).into(), spi::int8(first), spi::int8(last)],
+        |row| {
             Ok((read_id::<queen_core::types::of::Plan>(&row[1])?.zip(row[2].value::<i32>()?))
                 .zip(row[3].value::<String>()?.zip(spi::read_int8(&row[4])?)))
-        });
+        },
+    );
     for ((plan_id, n), _) in items.into_iter().flatten().filter(|(_, (group, offset))| !is_completed(group, *offset)) {
         let statement = "UPDATE queen.replay_item SET failed_again = true WHERE plan_id = $1 AND n = $2";
         spi::execute("recording the outcome of a canary", statement, &[uuid(plan_id).into(), n.into()]);

@@ -6,7 +6,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use queen_core::replay::earlier_failure::EarlierFailure;
-use queen_core::types::PartitionNo;
+use queen_core::types::{Offset, PartitionNo};
 
 const CONSUMER_GROUP: Column<Option<&str>> = Column::at(2);
 const JOB: Column<Option<&str>> = Column::at(3);
@@ -14,21 +14,21 @@ const ERROR: Column<Option<&str>> = Column::at(4);
 const TRACEBACK: Column<Option<&str>> = Column::at(5);
 
 /// Takes a message that this transaction has appended. Without a `group`, the failure counts for all groups.
-pub fn insert(tables: &Tables, pid: PartitionNo, offset: i64, group: Option<&str>, failure: EarlierFailure<'_>) {
+pub fn insert(tables: &Tables, pid: PartitionNo, offset: Offset, group: Option<&str>, failure: EarlierFailure<'_>) {
     let [group, job, error, traceback] = [group, failure.job, failure.error, failure.traceback].map(Value::opt_text);
-    tables.replayed_failure().borrow().insert(&[pid.into(), Value::Int8(offset), group, job, error, traceback]);
+    tables.replayed_failure().borrow().insert(&[pid.into(), offset.into(), group, job, error, traceback]);
 }
 
 /// Passes the group's failure before the replay at `offset` to `read`.
 pub fn find<T>(
     tables: &Tables,
     pid: PartitionNo,
-    offset: i64,
+    offset: Offset,
     group: &str,
     read: impl FnOnce(EarlierFailure<'_>) -> T,
 ) -> Option<T> {
     let table = tables.replayed_failure().borrow();
-    let mut scan = table.scan(0, &[eq(1, pid), eq(2, Value::Int8(offset))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, pid), eq(2, offset)], Visibility::CommittedNow);
     let row = scan.forward().filter(|row| row.get(CONSUMER_GROUP).is_none_or(|failed| failed == group))?;
     Some(read(EarlierFailure { job: row.get(JOB), error: row.get(ERROR), traceback: row.get(TRACEBACK) }))
 }

@@ -10,12 +10,12 @@ use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::Subscription;
-use queen_core::types::{DeadLetterId, PartitionNo, QueueNo};
+use queen_core::types::{DeadLetterId, Offset, PartitionNo, QueueNo};
 use std::ops::RangeInclusive;
 
 const PID: Column<PartitionNo> = Column::at(1);
-const PLACE: Column<i64> = Column::at(2);
-const REPLAY_AT: Column<Option<i64>> = Column::at(3);
+const PLACE: Column<Offset> = Column::at(2);
+const REPLAY_AT: Column<Option<Offset>> = Column::at(3);
 const DLQ_ID: Column<Option<DeadLetterId>> = Column::at(4);
 const TAKEN: Column<bool> = Column::at(5);
 const CONSUMER_GROUP: Column<&str> = Column::at(6);
@@ -26,8 +26,8 @@ const BY_REPLAY: usize = 1;
 #[derive(Clone, Copy)]
 pub struct Substitute {
     /// The offset of the original message.
-    pub place: i64,
-    pub replay_at: Option<i64>,
+    pub place: Offset,
+    pub replay_at: Option<Offset>,
     /// `None` if the message was dropped without a dead letter.
     pub dlq_id: Option<DeadLetterId>,
     /// Whether it stands in the place. An untaken replay is delivered at its own offset.
@@ -38,26 +38,26 @@ pub struct Substitute {
 
 impl Substitute {
     /// The group gets nothing in this place.
-    pub fn empty(place: i64, dlq_id: Option<DeadLetterId>) -> Self {
+    pub fn empty(place: Offset, dlq_id: Option<DeadLetterId>) -> Self {
         Self { place, replay_at: None, dlq_id, is_taken: true, origin: Origin::NONE, tid: None }
     }
 
-    pub fn replay(place: i64, dlq_id: DeadLetterId, offset: i64) -> Self {
+    pub fn replay(place: Offset, dlq_id: DeadLetterId, offset: Offset) -> Self {
         Self { replay_at: Some(offset), is_taken: false, ..Self::empty(place, Some(dlq_id)) }
     }
 
     /// The replay has come from another key, so its own offset is its place.
-    pub fn arrival(dlq_id: DeadLetterId, offset: i64) -> Self {
+    pub fn arrival(dlq_id: DeadLetterId, offset: Offset) -> Self {
         Self::replay(offset, dlq_id, offset)
     }
 
     /// The group never gets this replay, because no cursor reaches its place.
-    pub fn disowned(offset: i64) -> Self {
-        Self { replay_at: Some(offset), ..Self::empty(-1, None) }
+    pub fn disowned(offset: Offset) -> Self {
+        Self { replay_at: Some(offset), ..Self::empty(Offset::BEFORE_FIRST, None) }
     }
 
     /// The dead letter will block the key when the cursor reaches this place.
-    pub fn reservation(place: i64, dlq_id: DeadLetterId) -> Self {
+    pub fn reservation(place: Offset, dlq_id: DeadLetterId) -> Self {
         Self { is_taken: false, ..Self::empty(place, Some(dlq_id)) }
     }
 
@@ -137,13 +137,13 @@ impl<'a> Substitutes<'a> {
         !self.group.conflation && USERS.with(|users| users.may_include(self.group.gid, look))
     }
 
-    fn keys(self, offsets: RangeInclusive<i64>) -> [Key<'a>; 5] {
+    fn keys(self, offsets: RangeInclusive<Offset>) -> [Key<'a>; 5] {
         let [queue, group] = group_keys(self.group.qid, &self.group.name);
-        let from = cmp(4, Compare::GreaterOrEqual, Value::Int8(*offsets.start()));
-        [queue, group, eq(3, self.pid), from, cmp(4, Compare::LessOrEqual, Value::Int8(*offsets.end()))]
+        let from = cmp(4, Compare::GreaterOrEqual, *offsets.start());
+        [queue, group, eq(3, self.pid), from, cmp(4, Compare::LessOrEqual, *offsets.end())]
     }
 
-    fn read(self, index: usize, offsets: RangeInclusive<i64>, limit: usize) -> Vec<Substitute> {
+    fn read(self, index: usize, offsets: RangeInclusive<Offset>, limit: usize) -> Vec<Substitute> {
         if offsets.is_empty() || !self.may_exist() {
             return Vec::new();
         }
@@ -153,27 +153,27 @@ impl<'a> Substitutes<'a> {
     }
 
     /// Returns all rows of these places, in their order.
-    pub fn of_places(self, places: RangeInclusive<i64>) -> Vec<Substitute> {
+    pub fn of_places(self, places: RangeInclusive<Offset>) -> Vec<Substitute> {
         self.read(BY_PLACE, places, usize::MAX)
     }
 
     /// Returns the rows of the replays at these offsets, in their order.
-    pub fn of_replays(self, offsets: RangeInclusive<i64>) -> Vec<Substitute> {
+    pub fn of_replays(self, offsets: RangeInclusive<Offset>) -> Vec<Substitute> {
         self.read(BY_REPLAY, offsets, usize::MAX)
     }
 
-    pub fn first_replay_in(self, offsets: RangeInclusive<i64>) -> Option<Substitute> {
+    pub fn first_replay_in(self, offsets: RangeInclusive<Offset>) -> Option<Substitute> {
         self.read(BY_REPLAY, offsets, 1).pop()
     }
 
-    pub fn of_replay(self, offset: i64) -> Option<Substitute> {
+    pub fn of_replay(self, offset: Offset) -> Option<Substitute> {
         self.first_replay_in(offset..=offset)
     }
 
     /// Returns the last substitute of a place. Nothing follows an empty one.
-    pub fn in_place(self, place: i64) -> Option<Substitute> {
+    pub fn in_place(self, place: Offset) -> Option<Substitute> {
         let taken = self.of_places(place..=place).into_iter().filter(|one| one.is_taken);
-        taken.max_by_key(|one| one.replay_at.unwrap_or(i64::MAX))
+        taken.max_by_key(|one| one.replay_at.unwrap_or(Offset::MAX))
     }
 
     /// Returns whether a pop that reaches the place takes this replay. One whose own offset has become a place stays there.
@@ -182,25 +182,25 @@ impl<'a> Substitutes<'a> {
     }
 
     /// Returns the offset of the message that a pop would deliver in a place.
-    pub fn occupant(self, place: i64) -> Option<i64> {
+    pub fn occupant(self, place: Offset) -> Option<Offset> {
         let decisions = self.of_places(place..=place).into_iter().filter(|one| one.is_taken || self.can_take(one));
-        decisions.map(|one| one.replay_at).max_by_key(|offset| offset.unwrap_or(i64::MAX)).unwrap_or(Some(place))
+        decisions.map(|one| one.replay_at).max_by_key(|offset| offset.unwrap_or(Offset::MAX)).unwrap_or(Some(place))
     }
 
     /// Returns the dead letter for which a place is reserved.
-    pub fn reserved_for(self, place: i64) -> Option<DeadLetterId> {
+    pub fn reserved_for(self, place: Offset) -> Option<DeadLetterId> {
         self.of_places(place..=place).iter().find_map(Substitute::reserved_for)
     }
 
     /// Returns the row that the closing of a dead letter has written.
-    pub fn decision(self, place: i64, dlq_id: DeadLetterId) -> Option<Substitute> {
+    pub fn decision(self, place: Offset, dlq_id: DeadLetterId) -> Option<Substitute> {
         let is_decision = |one: &Substitute| one.dlq_id == Some(dlq_id) && one.reserved_for().is_none();
         // A dead letter that was discarded, reopened and replayed has two.
         self.of_places(place..=place).into_iter().filter(is_decision).max_by_key(|one| one.replay_at)
     }
 
     /// Returns whether another open transaction has written a row of this place.
-    pub fn is_changing(self, place: i64) -> bool {
+    pub fn is_changing(self, place: Offset) -> bool {
         let table = self.tables.substitute().borrow();
         let mut scan = table.scan(BY_PLACE, &self.keys(place..=place), Visibility::IncludingUncommitted);
         while scan.forward().is_some() {
@@ -215,8 +215,8 @@ impl<'a> Substitutes<'a> {
         self.tables.substitute().borrow().insert(&[
             self.group.qid.into(),
             self.pid.into(),
-            Value::Int8(substitute.place),
-            Value::opt_int8(substitute.replay_at),
+            substitute.place.into(),
+            substitute.replay_at.into(),
             substitute.dlq_id.into(),
             Value::Bool(substitute.is_taken),
             Value::Text(&self.group.name),
@@ -250,7 +250,7 @@ impl<'a> Substitutes<'a> {
 /// Deletes the rows whose original and replay are both gone, now that retention deletes these offsets. An untaken row stays
 /// until the next time, because a pop could not take it while this transaction may still roll back. A reservation stays
 /// while its dead letter is open.
-pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: RangeInclusive<i64>) {
+pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: RangeInclusive<Offset>) {
     let (first, last) = deleted.into_inner();
     remove_if(tables, (qid, pid), last, |one| {
         let is_gone = one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 };
@@ -259,14 +259,14 @@ pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: 
 }
 
 pub fn remove_of_partition(tables: &Tables, qid: QueueNo, pid: PartitionNo) {
-    remove_if(tables, (qid, pid), i64::MAX, |_| true);
+    remove_if(tables, (qid, pid), Offset::MAX, |_| true);
 }
 
 /// Visits the places up to `last_place` under each name, also those of dropped groups.
 fn remove_if(
     tables: &Tables,
     (qid, pid): (QueueNo, PartitionNo),
-    last_place: i64,
+    last_place: Offset,
     is_unused: impl Fn(&Substitute) -> bool,
 ) {
     let table = tables.substitute().borrow();
@@ -276,7 +276,7 @@ fn remove_if(
     };
     for name in std::iter::successors(name_after(""), |name| name_after(name)) {
         let [queue, group] = group_keys(qid, &name);
-        let keys = [queue, group, eq(3, pid), cmp(4, Compare::LessOrEqual, Value::Int8(last_place))];
+        let keys = [queue, group, eq(3, pid), cmp(4, Compare::LessOrEqual, last_place)];
         let mut scan = table.scan(BY_PLACE, &keys, Visibility::CommittedNow);
         while let Some(one) = scan.forward().map(|row| from_row(&row)) {
             if let Some(tid) = one.tid.filter(|_| is_unused(&one)) {

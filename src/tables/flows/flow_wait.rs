@@ -9,11 +9,11 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
-use queen_core::types::{FlowId, MessageId, PartitionNo, TenantId};
+use queen_core::types::{FlowId, MessageId, Offset, PartitionNo, TenantId};
 use std::collections::BTreeSet;
 
 const PID: Column<PartitionNo> = Column::at(0);
-const AT_OFFSET: Column<i64> = Column::at(1);
+const AT_OFFSET: Column<Offset> = Column::at(1);
 const FLOW_ID: Column<FlowId> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
@@ -32,21 +32,21 @@ impl Line {
         [eq(1, self.pid), eq(2, Value::Text(&self.group))]
     }
 
-    fn insert(&self, tables: &Tables, offset: i64, flow_id: FlowId) {
-        let row = [self.pid.into(), Value::Int8(offset), flow_id.into(), Value::Text(&self.group)];
+    fn insert(&self, tables: &Tables, offset: Offset, flow_id: FlowId) {
+        let row = [self.pid.into(), offset.into(), flow_id.into(), Value::Text(&self.group)];
         tables.flow_wait().borrow().insert(&row);
     }
 
-    pub fn join(&self, tables: &Tables, offset: i64, flow_id: FlowId) {
+    pub fn join(&self, tables: &Tables, offset: Offset, flow_id: FlowId) {
         let (table, [pid, group]) = (tables.flow_wait().borrow(), self.keys());
-        let mut scan = table.scan(0, &[pid, group, eq(3, Value::Int8(offset))], Visibility::CommittedNow);
+        let mut scan = table.scan(0, &[pid, group, eq(3, offset)], Visibility::CommittedNow);
         if !std::iter::from_fn(|| scan.forward().map(|row| row.get(FLOW_ID))).any(|other| other == flow_id) {
             self.insert(tables, offset, flow_id);
         }
     }
 
     /// Returns the first rows with their flows, as long as their offsets are reached.
-    pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(i64) -> bool) -> Vec<(Tid, FlowId)> {
+    pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(Offset) -> bool) -> Vec<(Tid, FlowId)> {
         let table = tables.flow_wait().borrow();
         let mut scan = table.scan(0, &self.keys(), Visibility::CommittedNow);
         let next =
@@ -73,13 +73,13 @@ pub fn delete(tables: &Tables, tid: Tid, flow_id: FlowId) {
 
 /// Lets a flow be counted after this transaction's commit.
 pub fn wake(tables: &Tables, flow_id: FlowId) {
-    Line::default().insert(tables, 0, flow_id);
+    Line::default().insert(tables, Offset::FIRST, flow_id);
     transaction::wake_worker_at(clock::now());
 }
 
 /// Lets all flows be counted once a restore has ended, because no dump has their lines.
 pub fn wake_restored() {
-    Line::default().insert(&Tables::default(), 0, ALL_FLOWS);
+    Line::default().insert(&Tables::default(), Offset::FIRST, ALL_FLOWS);
 }
 
 /// Wakes those watchers that are flows.

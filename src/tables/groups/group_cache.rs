@@ -7,7 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Steady, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, Steady, Timestamp};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -26,7 +26,7 @@ pub struct Groups {
     /// Whether it is certain that no other transaction was changing one of them.
     is_lasting: bool,
     /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.
-    behind: RefCell<HashMap<(GroupNo, PartitionNo), (u64, i64)>>,
+    behind: RefCell<HashMap<(GroupNo, PartitionNo), (u64, Offset)>>,
 }
 
 thread_local! {
@@ -68,8 +68,8 @@ impl Groups {
     pub fn may_have_reached(
         &self,
         (gid, pid): (GroupNo, PartitionNo),
-        tail: i64,
-        end: i64,
+        tail: Offset,
+        end: Offset,
         look: impl FnOnce() -> bool,
     ) -> bool {
         let Some((moves, furthest)) = group_changes::moves(gid, pid) else { return look() };

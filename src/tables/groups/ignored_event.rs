@@ -8,7 +8,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionNo};
 use std::ops::RangeInclusive;
 
 const BITS: Column<i64> = Column::at(3);
@@ -16,12 +16,12 @@ const BITS: Column<i64> = Column::at(3);
 const BLOCK_OFFSETS: i64 = 64;
 
 /// Returns the last offset of the block, which is its key.
-fn block_of(offset: i64) -> i64 {
-    offset | (BLOCK_OFFSETS - 1)
+fn block_of(offset: Offset) -> Offset {
+    Offset::new(offset.raw() | (BLOCK_OFFSETS - 1))
 }
 
-fn bit_of(offset: i64) -> i64 {
-    1 << offset.rem_euclid(BLOCK_OFFSETS)
+fn bit_of(offset: Offset) -> i64 {
+    1 << offset.raw().rem_euclid(BLOCK_OFFSETS)
 }
 
 struct Part {
@@ -30,9 +30,9 @@ struct Part {
 }
 
 /// Returns the rows of the block that has this offset.
-fn parts(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Vec<Part> {
+fn parts(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset) -> Vec<Part> {
     let table = tables.ignored_event().borrow();
-    let keys = [eq(1, gid), eq(2, pid), eq(3, Value::Int8(block_of(offset)))];
+    let keys = [eq(1, gid), eq(2, pid), eq(3, block_of(offset))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| Part { tid: row.tid, bits: row.get(BITS) })).collect()
 }
@@ -42,7 +42,7 @@ fn combined(parts: &[Part]) -> i64 {
 }
 
 /// Ask only about settled offsets: a batch marks the events that it spans when it is leased.
-pub fn contains(tables: &Tables, ids: (GroupNo, PartitionNo), offset: i64) -> bool {
+pub fn contains(tables: &Tables, ids: (GroupNo, PartitionNo), offset: Offset) -> bool {
     combined(&parts(tables, ids, offset)) & bit_of(offset) != 0
 }
 
@@ -52,7 +52,7 @@ pub fn has_any(tables: &Tables, gid: GroupNo) -> bool {
 }
 
 /// Stores for each of the ascending offsets whether it is ignored.
-pub fn set(tables: &Tables, ids: (GroupNo, PartitionNo), marks: impl IntoIterator<Item = (i64, bool)>) {
+pub fn set(tables: &Tables, ids: (GroupNo, PartitionNo), marks: impl IntoIterator<Item = (Offset, bool)>) {
     let mut marks = marks.into_iter().peekable();
     while let Some(block) = marks.peek().map(|&(offset, _)| block_of(offset)) {
         let stored = parts(tables, ids, block);
@@ -65,11 +65,11 @@ pub fn set(tables: &Tables, ids: (GroupNo, PartitionNo), marks: impl IntoIterato
 }
 
 /// Takes the marks back, because the group gets these events again as if they were new.
-pub fn clear(tables: &Tables, ids: (GroupNo, PartitionNo), offsets: RangeInclusive<i64>) {
-    set(tables, ids, offsets.map(|offset| (offset, false)));
+pub fn clear(tables: &Tables, ids: (GroupNo, PartitionNo), offsets: RangeInclusive<Offset>) {
+    set(tables, ids, offsets.start().through(*offsets.end()).map(|offset| (offset, false)));
 }
 
-fn flip(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), block: i64, stored: &[Part], changed: i64) {
+fn flip(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), block: Offset, stored: &[Part], changed: i64) {
     if changed == 0 {
         return;
     }
@@ -82,7 +82,12 @@ fn flip(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), block: i64, stored:
 }
 
 /// Keeps the marks before `offset` while `delete` removes the rows of its block, and of all later ones.
-pub(in crate::tables) fn keep_before(tables: &Tables, ids: (GroupNo, PartitionNo), offset: i64, delete: impl FnOnce()) {
+pub(in crate::tables) fn keep_before(
+    tables: &Tables,
+    ids: (GroupNo, PartitionNo),
+    offset: Offset,
+    delete: impl FnOnce(),
+) {
     let kept = combined(&parts(tables, ids, offset)) & bit_of(offset).wrapping_sub(1);
     delete();
     flip(tables, ids, block_of(offset), &[], kept);

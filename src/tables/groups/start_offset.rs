@@ -3,18 +3,18 @@
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionNo};
 
-const AFTER_OFFSET: Column<i64> = Column::at(2);
+const AFTER_OFFSET: Column<Offset> = Column::at(2);
 
 /// Returns the offset behind which the group gets all messages, whatever their time.
-pub fn find(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<i64> {
+pub fn find(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Offset> {
     let table = tables.start_offset().borrow();
     let keys = [eq(1, gid), eq(2, pid)];
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(AFTER_OFFSET))
 }
 
-pub fn lower_to(tables: &Tables, gid: GroupNo, pid: PartitionNo, after: i64) {
+pub fn lower_to(tables: &Tables, gid: GroupNo, pid: PartitionNo, after: Offset) {
     if find(tables, gid, pid).is_none_or(|known| known > after) {
         tables.start_offset().borrow().insert(&[gid.into(), pid.into(), after.into()]);
     }

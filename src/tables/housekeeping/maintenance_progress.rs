@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
-use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -14,7 +14,7 @@ pub struct Held {
     pub absent_group: Option<String>,
     /// The group's first unsettled message, in one of the partitions.
     pub pid: PartitionNo,
-    pub offset: i64,
+    pub offset: Offset,
     pub messages: i64,
     #[serde(default)]
     pub empty_partitions: i64,

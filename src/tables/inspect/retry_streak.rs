@@ -5,16 +5,16 @@ use crate::pg::values::datum::Bigint;
 use pgrx::spi::SpiHeapTupleDataEntry;
 use pgrx::spi::{SpiHeapTupleData, SpiResult};
 use queen_core::jobs::stall::{Streak, Turn};
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 use std::collections::BTreeMap;
 
 const TASK: &str = "watching messages that come back";
 const COLUMNS: &str = r#"gid, pid, "offset", turn_at, deliveries, changes, first_seen_at, seen_at"#;
 
 /// The streaks of a group, by partition and offset.
-pub type Streaks = BTreeMap<(PartitionNo, i64), Streak>;
+pub type Streaks = BTreeMap<(PartitionNo, Offset), Streak>;
 
-fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(GroupNo, (PartitionNo, i64), Streak)> {
+fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(GroupNo, (PartitionNo, Offset), Streak)> {
     fn number<T: Bigint + Default>(entry: &SpiHeapTupleDataEntry<'_>) -> SpiResult<T> {
         spi::read_int8(entry).map(Option::unwrap_or_default)
     }
@@ -25,7 +25,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(GroupNo, (PartitionNo, i64), S
     Ok((number(&row[1])?, (number(&row[2])?, number(&row[3])?), streak))
 }
 
-fn by_group(rows: Vec<(GroupNo, (PartitionNo, i64), Streak)>) -> BTreeMap<GroupNo, Streaks> {
+fn by_group(rows: Vec<(GroupNo, (PartitionNo, Offset), Streak)>) -> BTreeMap<GroupNo, Streaks> {
     let mut groups: BTreeMap<GroupNo, Streaks> = BTreeMap::new();
     for (gid, place, streak) in rows {
         groups.entry(gid).or_default().insert(place, streak);
@@ -55,7 +55,7 @@ pub fn insert(gid: GroupNo, streaks: &Streaks) {
                 (VALUES ($9, interval '1 microsecond')) e(epoch, unit)"
     );
     let column = |value: fn(&Streak) -> i64| streaks.values().map(value).collect::<Vec<i64>>().into();
-    let (pids, offsets): (Vec<PartitionNo>, Vec<i64>) = streaks.keys().copied().unzip();
+    let (pids, offsets): (Vec<PartitionNo>, Vec<Offset>) = streaks.keys().copied().unzip();
     let arguments = [
         spi::int8(gid),
         spi::int8s(&pids),

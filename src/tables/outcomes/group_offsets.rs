@@ -8,12 +8,12 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::groups::ignored_event;
 use crate::tables::outcomes::job_value::AT_OFFSET;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionNo};
 use std::ops::RangeInclusive;
 
-pub(in crate::tables) fn delete(table: &Table, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<i64>) {
-    let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start()));
-    let upto = cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end()));
+pub(in crate::tables) fn delete(table: &Table, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<Offset>) {
+    let from = cmp(3, Compare::GreaterOrEqual, *offsets.start());
+    let upto = cmp(3, Compare::LessOrEqual, *offsets.end());
     delete_matching(table, &[eq(1, gid), eq(2, pid), from, upto]);
 }
 
@@ -32,7 +32,7 @@ pub(in crate::tables) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
 ///
 /// The result of an exactly-once handler stays, because that handler will be skipped.
 /// So do the results at the offsets `kept`.
-fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
+fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[Offset]) {
     let results = [keys, &[eq(4, Value::Bool(true))]].concat();
     for (table, keys, kept) in
         [(tables.outcome(), keys, &[][..]), (tables.job_value(), &results, kept), (tables.ignored_event(), keys, &[])]
@@ -55,8 +55,14 @@ fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
     delete_matching(&tables.refused_job().borrow(), keys);
 }
 
-pub(in crate::tables) fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64, kept: &[i64]) {
-    let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
+pub(in crate::tables) fn forget_after(
+    tables: &Tables,
+    gid: GroupNo,
+    pid: PartitionNo,
+    offset: Offset,
+    kept: &[Offset],
+) {
+    let from = cmp(3, Compare::GreaterOrEqual, offset + 1);
     let keys = [eq(1, gid), eq(2, pid), from];
     let marks: Vec<_> = kept.iter().map(|&one| (one, ignored_event::contains(tables, (gid, pid), one))).collect();
     ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys, kept));
@@ -67,7 +73,7 @@ pub fn forget_of_group(tables: &Tables, gid: GroupNo) {
     forget(tables, &[eq(1, gid)], &[]);
 }
 
-pub fn delete_range(tables: &Tables, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<i64>) {
+pub fn delete_range(tables: &Tables, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<Offset>) {
     delete(&tables.outcome().borrow(), gid, pid, offsets.clone());
     delete(&tables.ignored_event().borrow(), gid, pid, offsets.clone());
     delete(&tables.job_value().borrow(), gid, pid, offsets);

@@ -8,10 +8,10 @@ use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Row;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 use std::ops::RangeInclusive;
 
-pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(2);
+pub(in crate::tables) const AT_OFFSET: Column<Offset> = Column::at(2);
 const AT: Column<Timestamp> = Column::at(3);
 const STARTED_AT: Column<Option<Timestamp>> = Column::at(4);
 const ATTEMPTS: Column<i32> = Column::at(5);
@@ -44,12 +44,12 @@ pub(in crate::tables) fn outlasts_seek(table: &Table, row: &Row<'_>) -> bool {
     outlasts_seek_column(table).is_some_and(|column| row.get(column) == Some(true))
 }
 
-fn keys(gid: GroupNo, pid: PartitionNo, offset: i64, kind: Kind) -> [Key<'static>; 4] {
+fn keys(gid: GroupNo, pid: PartitionNo, offset: Offset, kind: Kind) -> [Key<'static>; 4] {
     let is_result = Value::Bool(kind == Kind::Result);
-    [eq(1, gid), eq(2, pid), eq(3, Value::Int8(offset)), eq(4, is_result)]
+    [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, is_result)]
 }
 
-pub fn put(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, kind: Kind, value: &JobValue) {
+pub fn put(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset, kind: Kind, value: &JobValue) {
     let table = tables.job_value().borrow();
     let mut at = value.at;
     // A second result is too rare to search for the first, which has outlasted a seek and is older.
@@ -62,7 +62,7 @@ pub fn put(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, kin
     let mut row = vec![
         gid.into(),
         pid.into(),
-        Value::Int8(offset),
+        offset.into(),
         Value::Time(at),
         Value::opt_time(value.started_at),
         Value::Int4(value.attempts),
@@ -80,7 +80,7 @@ pub fn put(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, kin
     table.insert_next_state(&row);
 }
 
-pub fn find(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, kind: Kind) -> Option<JobValue> {
+pub fn find(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset, kind: Kind) -> Option<JobValue> {
     let table = tables.job_value().borrow();
     let mut scan = table.scan(0, &keys(gid, pid, offset, kind), Visibility::LatestSnapshot);
     scan.backward().map(|row| JobValue {
@@ -95,12 +95,12 @@ pub fn find(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, ki
 }
 
 /// Returns when the job has stored a result, without reading that.
-pub fn completed_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<Timestamp> {
+pub fn completed_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset) -> Option<Timestamp> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }
 
-pub fn last_progress_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<Timestamp> {
+pub fn last_progress_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset) -> Option<Timestamp> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
 }
@@ -109,15 +109,15 @@ pub fn last_progress_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), off
 pub fn first_result_since(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
-    offsets: RangeInclusive<i64>,
+    offsets: RangeInclusive<Offset>,
     since: Timestamp,
-) -> Option<i64> {
+) -> Option<Offset> {
     let table = tables.job_value().borrow();
     let keys = [
         eq(1, gid),
         eq(2, pid),
-        cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
-        cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
+        cmp(3, Compare::GreaterOrEqual, *offsets.start()),
+        cmp(3, Compare::LessOrEqual, *offsets.end()),
         eq(4, Value::Bool(true)),
     ];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);

@@ -9,19 +9,19 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, MessageId, PartitionId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{GroupNo, MessageId, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
     tables: &Tables,
     partition_id: PartitionId,
     transaction_id: &str,
-    offset: Option<i64>,
+    offset: Option<Offset>,
     group: &str,
 ) -> bool {
     let table = tables.dead_letter_record().borrow();
     let mut keys = vec![eq(1, partition_id), eq(2, Value::Int8(transaction_hash(transaction_id) as i64))];
-    keys.extend(offset.map(|offset| eq(3, Value::Int8(offset))));
+    keys.extend(offset.map(|offset| eq(3, offset)));
     keys.push(eq(4, Value::Text(group)));
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().is_some()
 }
@@ -167,7 +167,7 @@ pub fn replayed_from(tenant: TenantId, message_id: MessageId) -> Option<MessageI
 }
 
 /// Returns the last failure of a message that is retried.
-pub fn failed_attempt((gid, pid): (GroupNo, PartitionNo), offset: i64, failures: i32) -> Option<LastFailure> {
+pub fn failed_attempt((gid, pid): (GroupNo, PartitionNo), offset: Offset, failures: i32) -> Option<LastFailure> {
     let statement = "SELECT error, traceback FROM queen.failed_attempt \
           WHERE (gid, pid, at_offset, failures) = ($1::bigint, $2::bigint, $3::bigint, $4::bigint) ORDER BY failed_at DESC";
     let args = [gid.to_string(), pid.to_string(), offset.to_string(), failures.to_string()];

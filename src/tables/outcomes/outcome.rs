@@ -11,10 +11,10 @@ use crate::pg::values::row::Row;
 use crate::tables::outcomes::group_offsets;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 use std::ops::RangeInclusive;
 
-const FIRST_OFFSET: Column<i64> = Column::at(3);
+const FIRST_OFFSET: Column<Offset> = Column::at(3);
 const AT: Column<Timestamp> = Column::at(4);
 const OUTCOME: Column<&str> = Column::at(5);
 const ACTOR: Column<Option<&str>> = Column::at(6);
@@ -27,8 +27,8 @@ pub fn record(
     tables: &Tables,
     gid: GroupNo,
     pid: PartitionNo,
-    first: i64,
-    last: i64,
+    first: Offset,
+    last: Offset,
     outcome: Outcome,
     actor: Option<&str>,
 ) {
@@ -38,7 +38,7 @@ pub fn record(
 fn insert(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
-    offsets: RangeInclusive<i64>,
+    offsets: RangeInclusive<Offset>,
     at: Timestamp,
     outcome: Outcome,
     actor: Option<&str>,
@@ -57,9 +57,9 @@ fn insert(
 }
 
 /// Returns the first offset of the range that contains `offset`, and its ending.
-pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<(i64, Ending)> {
+pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset) -> Option<(Offset, Ending)> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, offset)];
     let read = |row: Row<'_>| {
         let (outcome, by) = (Outcome::from_stored(row.get(OUTCOME)), row.get(ACTOR).map(str::to_owned));
         (row.get(FIRST_OFFSET), Ending { outcome, by, at: Some(row.get(AT)) })
@@ -67,14 +67,14 @@ pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> 
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().map(read).filter(|&(first, _)| first <= offset)
 }
 
-pub fn find(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Ending> {
+pub fn find(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset) -> Option<Ending> {
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
 /// Returns the outcome of a message if this transaction has recorded it.
-pub fn find_own(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Outcome> {
+pub fn find_own(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset) -> Option<Outcome> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, offset)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let outcome =
         scan.forward().filter(|row| row.get(FIRST_OFFSET) <= offset).map(|row| Outcome::from_stored(row.get(OUTCOME)));
@@ -83,7 +83,7 @@ pub fn find_own(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) ->
 
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
 /// get the replays at the offsets `kept`.
-pub fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64, kept: &[i64]) {
+pub fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset, kept: &[Offset]) {
     let divided = holding(tables, gid, pid, offset + 1).filter(|&(first, _)| first <= offset);
     let of_kept = kept.iter().filter_map(|&one| Some((one, one, find(tables, gid, pid, one)?)));
     let remaining: Vec<_> = of_kept.chain(divided.map(|(first, ending)| (first, offset, ending))).collect();
@@ -96,13 +96,13 @@ pub fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64
 /// Remembers that the group may have begun to read partitions at this time, although it now has another start.
 pub fn note_former_start(tables: &Tables, gid: GroupNo, start_at: Timestamp) {
     if former_start(tables, gid).is_none_or(|former| former < start_at) {
-        group_offsets::delete(&tables.outcome().borrow(), gid, NO_PARTITION, 0..=0);
-        insert(tables, (gid, NO_PARTITION), 0..=0, start_at, Outcome::Settled, None);
+        group_offsets::delete(&tables.outcome().borrow(), gid, NO_PARTITION, Offset::FIRST..=Offset::FIRST);
+        insert(tables, (gid, NO_PARTITION), Offset::FIRST..=Offset::FIRST, start_at, Outcome::Settled, None);
     }
 }
 
 pub fn former_start(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
-    find(tables, gid, NO_PARTITION, 0)?.at
+    find(tables, gid, NO_PARTITION, Offset::FIRST)?.at
 }
 
 /// Returns since when this database records outcomes, if the group is older than that.

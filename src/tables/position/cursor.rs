@@ -17,7 +17,7 @@ use crate::tables::storage::delivery_hint;
 use pgrx::pg_sys::{INT8OID, UUIDOID};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
-use queen_core::types::{DeadLetterId, GroupNo, LeaseId, PartitionNo, Timestamp};
+use queen_core::types::{DeadLetterId, GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -26,10 +26,10 @@ use std::ops::RangeInclusive;
 const GID: Column<GroupNo> = Column::at(0);
 const PID: Column<PartitionNo> = Column::at(1);
 const SEQ: Column<i64> = Column::at(2);
-const COMMITTED: Column<i64> = Column::at(3);
+const COMMITTED: Column<Offset> = Column::at(3);
 const RETRIES: Column<i32> = Column::at(4);
 pub(in crate::tables) const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
-const BATCH_END: Column<i64> = Column::at(6);
+const BATCH_END: Column<Offset> = Column::at(6);
 pub(in crate::tables) const EXPIRES_AT: Column<Timestamp> = Column::at(7);
 const DELIVERIES: Column<Option<&[u8]>> = Column::at(8);
 const FAILING_SINCE: Column<Option<Timestamp>> = Column::at(9);
@@ -46,7 +46,7 @@ pub struct Cursor {
     /// `seq` is current.
     seq: i64,
     /// The offset up to which the group has finished with all messages, or -1 if it has finished with none.
-    pub committed: i64,
+    pub committed: Offset,
     /// The number of times that the group's oldest unfinished message in the partition has failed.
     pub retries: i32,
     pub lease: Option<Lease>,
@@ -62,7 +62,7 @@ pub struct Cursor {
     /// The dead letter for which the messages behind `committed` wait. It may have been closed since the last pop.
     pub blocked_by: Option<DeadLetterId>,
     /// The offset of the replay that comes before them. The lease, the pause and the counts are then those of the replay.
-    pub replay_at: Option<i64>,
+    pub replay_at: Option<Offset>,
     /// Whether the stored row has `blocked_by`.
     was_blocked: bool,
     pub origin: Origin,
@@ -74,7 +74,7 @@ pub struct Cursor {
 
 impl Cursor {
     /// Creates the cursor of a consumer group whose first message will be the one at offset `committed + 1`.
-    pub fn initial(gid: GroupNo, pid: PartitionNo, committed: i64) -> Cursor {
+    pub fn initial(gid: GroupNo, pid: PartitionNo, committed: Offset) -> Cursor {
         Cursor {
             gid,
             pid,
@@ -96,7 +96,7 @@ impl Cursor {
     }
 
     /// Returns this cursor at another offset, without its lease, its counts and its block.
-    pub fn restarted_after(&self, committed: i64) -> Cursor {
+    pub fn restarted_after(&self, committed: Offset) -> Cursor {
         let Cursor { seq, hint_at, tid, indexed_lease, was_blocked, .. } = *self;
         Cursor { seq, hint_at, tid, indexed_lease, was_blocked, ..Cursor::initial(self.gid, self.pid, committed) }
     }
@@ -111,12 +111,12 @@ impl Cursor {
     }
 
     /// Returns the offset before the first message of the current or next lease.
-    pub fn leased_after(&self) -> i64 {
+    pub fn leased_after(&self) -> Offset {
         self.replay_at.map_or(self.committed, |offset| offset - 1)
     }
 
     /// Makes the later messages wait for the replay at `offset`. Their counts start anew.
-    pub fn begin_replay(&mut self, offset: i64) {
+    pub fn begin_replay(&mut self, offset: Offset) {
         *self = Cursor { replay_at: Some(offset), ..self.restarted_after(self.committed) };
     }
 
@@ -169,7 +169,7 @@ impl Cursor {
 
     /// Moves the cursor past the message at `offset`, which became a dead letter or was dropped. Resets the cursor's
     /// failure count, so that the next message gets all its retries. After a replay, the cursor goes on from its place.
-    pub fn skip_to(&mut self, offset: i64) {
+    pub fn skip_to(&mut self, offset: Offset) {
         if self.replay_at.take().is_none() {
             self.committed = offset;
         }
@@ -180,13 +180,13 @@ impl Cursor {
 
     /// Returns the offset of the message that the failures and the pause belong to. A group that `conflates` has got only
     /// the last one of its lease.
-    pub fn failing_offset(&self, conflates: bool) -> i64 {
+    pub fn failing_offset(&self, conflates: bool) -> Offset {
         let delivered = || self.lease.as_ref().map(|lease| lease.batch_end).or(self.deliveries.last_received());
         conflates.then(delivered).flatten().unwrap_or(self.leased_after() + 1)
     }
 
     /// Like [`Self::failing_offset`], but a release gives the skipped messages back too, so `run_now` can name any of them.
-    pub fn first_held_offset(&self, conflates: bool) -> i64 {
+    pub fn first_held_offset(&self, conflates: bool) -> Offset {
         self.failing_offset(conflates && !self.deliveries.is_released())
     }
 
@@ -197,7 +197,7 @@ impl Cursor {
 }
 
 /// Returns the columns `blocked_by` and `replay_at`, which an update may have added behind an administrator's columns.
-fn block_columns(table: &Table) -> (Column<Option<DeadLetterId>>, Column<Option<i64>>) {
+fn block_columns(table: &Table) -> (Column<Option<DeadLetterId>>, Column<Option<Offset>>) {
     let found = table.added_column("blocked_by", UUIDOID).zip(table.added_column("replay_at", INT8OID));
     found.unwrap_or_else(|| pgrx::error!("table queen.cursor has lost its column blocked_by or replay_at"))
 }
@@ -373,7 +373,7 @@ pub fn exists(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
 
 /// Returns the highest offset that another transaction has leased to the group in the partition. If another transaction
 /// is changing the group's cursor but no lease is visible, counts the group's next message as leased.
-pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: Timestamp) -> Option<i64> {
+pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: Timestamp) -> Option<Offset> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
     let lease = newest.live_lease(now).filter(|_| !newest.is_own_lease());
@@ -384,7 +384,7 @@ pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: Timesta
 
 /// Returns whether the group has finished with all messages up to the offset `tail`, or will have if a running
 /// transaction commits. Returns `None` if the group has no cursor in the partition.
-pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: i64) -> Option<bool> {
+pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: Offset) -> Option<bool> {
     let drained = |cursor: &Cursor| cursor.lease.is_none() && cursor.committed >= tail;
     let table = tables.cursor().borrow();
     from_newest(&table, gid, pid, |scan, newest| {
@@ -440,10 +440,10 @@ fn write(tables: &Tables, cursor: &Cursor) {
             cursor.gid.into(),
             cursor.pid.into(),
             Value::Int8(seq),
-            Value::Int8(cursor.committed),
+            cursor.committed.into(),
             Value::Int4(cursor.retries),
             lease.map(|l| l.id).into(),
-            Value::opt_int8(lease.map(|l| l.batch_end)),
+            lease.map(|l| l.batch_end).into(),
             Value::opt_time(lease.map(|l| l.expires_at)),
             if deliveries.is_empty() { Value::Null } else { Value::Bytes(&deliveries) },
             Value::opt_time(cursor.failing_since),
@@ -473,7 +473,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
     let mut row = row.to_vec();
     row.resize(blocked_by.max(replay_at) + 1, Value::Null);
     row[blocked_by] = cursor.blocked_by.into();
-    row[replay_at] = Value::opt_int8(cursor.replay_at);
+    row[replay_at] = cursor.replay_at.into();
     row.into()
 }
 

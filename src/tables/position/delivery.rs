@@ -11,14 +11,14 @@ use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use queen_core::id::lease_id;
 use queen_core::id::unix_time;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
 use std::collections::HashSet;
 
 const GID: Column<GroupNo> = Column::at(0);
 const PID: Column<PartitionNo> = Column::at(1);
 pub(in crate::tables) const DUE_AT: Column<Timestamp> = Column::at(2);
-const FIRST_OFFSET: Column<i64> = Column::at(3);
-const LAST_OFFSET: Column<i64> = Column::at(4);
+const FIRST_OFFSET: Column<Offset> = Column::at(3);
+const LAST_OFFSET: Column<Offset> = Column::at(4);
 const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
 const ATTEMPTS: Column<i32> = Column::at(6);
 const FAILURES: Column<i32> = Column::at(7);
@@ -41,8 +41,8 @@ pub struct Delivery {
     /// Time from which the messages can be delivered again: the end of their lease, or of the pause before the next
     /// attempt.
     pub due_at: Timestamp,
-    pub first: i64,
-    pub last: i64,
+    pub first: Offset,
+    pub last: Offset,
     /// The id of the lease, or `None` if the messages are waiting to be delivered again.
     pub lease: Option<LeaseId>,
     /// The number of times that the consumer group has received the messages of this delivery.
@@ -64,7 +64,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// Creates a `Delivery` for messages that have no lease, and become available at `due_at`.
-    pub fn new(gid: GroupNo, pid: PartitionNo, due_at: Timestamp, first: i64, last: i64) -> Delivery {
+    pub fn new(gid: GroupNo, pid: PartitionNo, due_at: Timestamp, first: Offset, last: Offset) -> Delivery {
         Delivery {
             gid,
             pid,
@@ -92,7 +92,7 @@ impl Delivery {
         self.last - self.first + 1
     }
 
-    pub fn contains(&self, offset: i64) -> bool {
+    pub fn contains(&self, offset: Offset) -> bool {
         (self.first..=self.last).contains(&offset)
     }
 
@@ -163,8 +163,8 @@ fn insert_row(table: &Table, delivery: &Delivery, due_at: Timestamp) -> Tid {
         delivery.gid.into(),
         delivery.pid.into(),
         Value::Time(due_at),
-        Value::Int8(delivery.first),
-        Value::Int8(delivery.last),
+        delivery.first.into(),
+        delivery.last.into(),
         delivery.lease.into(),
         Value::Int4(delivery.attempts),
         Value::Int4(delivery.failures),
@@ -203,7 +203,7 @@ pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<Delivery> {
 }
 
 /// Returns partition and first offset of the lease's rows that other open transactions are changing.
-pub fn being_changed(tables: &Tables, lease: LeaseId) -> HashSet<(PartitionNo, i64)> {
+pub fn being_changed(tables: &Tables, lease: LeaseId) -> HashSet<(PartitionNo, Offset)> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_LEASE, &[eq(1, lease)], Visibility::IncludingUncommitted);
     let mut found = HashSet::new();
@@ -251,9 +251,9 @@ pub fn exists_untouched(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool
 }
 
 /// Returns the committed delivery that contains the offset.
-pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Delivery> {
+pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset) -> Option<Delivery> {
     let table = tables.delivery().borrow();
-    let upto = cmp(4, Compare::LessOrEqual, Value::Int8(offset));
+    let upto = cmp(4, Compare::LessOrEqual, offset);
     let resting = [eq(1, Value::Null), eq(2, gid), eq(3, pid), upto];
     let mut scan = table.scan(BY_LEASE, &resting, Visibility::LatestSnapshot);
     // Deliveries do not overlap, so only the last one that begins by the offset can contain it.
@@ -268,13 +268,13 @@ pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> 
 pub fn leased_and_holding(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
-    offsets: impl Iterator<Item = i64>,
+    offsets: impl Iterator<Item = Offset>,
 ) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
     for offset in offsets {
-        let upto = cmp(4, Compare::LessOrEqual, Value::Int8(offset));
+        let upto = cmp(4, Compare::LessOrEqual, offset);
         scan = scan.then(BY_LEASE, &[eq(1, Value::Null), eq(2, gid), eq(3, pid), upto]);
         found.extend(scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset)));
     }
@@ -309,7 +309,7 @@ pub fn earliest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Times
 }
 
 /// Returns the lowest offset among a group's messages whose lease or retry pause ends after `time`.
-pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, time: Timestamp) -> Option<i64> {
+pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, time: Timestamp) -> Option<Offset> {
     let table = tables.delivery().borrow();
     let keys = [eq(1, gid), eq(2, pid), cmp(4, Compare::Greater, time)];
     let first = |visibility| {

@@ -12,12 +12,12 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::delivery::parallel::{Received, Writer};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, Offset, PartitionNo};
 use std::ops::RangeInclusive;
 
 const PID: Column<PartitionNo> = Column::at(1);
 const SEQ: Column<i64> = Column::at(2);
-const UPTO: Column<i64> = Column::at(3);
+const UPTO: Column<Offset> = Column::at(3);
 const TAKEN: Column<Option<&[u8]>> = Column::at(4);
 
 thread_local! {
@@ -169,7 +169,7 @@ pub fn without_committed_pops(tables: &Tables, gid: GroupNo, pid: PartitionNo, m
 
 /// Returns whether the group has received all messages up to the offset `tail`, or will have received them if running
 /// transactions commit. Returns `None` if it finds no cursor, and may miss one as [`exists`] does.
-pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: i64) -> Option<bool> {
+pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: Offset) -> Option<bool> {
     let mut drained = None;
     each(tables, gid, pid, None, |row| {
         // If the newest row has no successor, the group goes on with an ordered cursor, which may be anywhere.
@@ -189,7 +189,7 @@ pub fn write(tables: &Tables, gid: GroupNo, pid: PartitionNo, next: &Received, r
         gid.into(),
         pid.into(),
         Value::Int8(next.row),
-        Value::Int8(next.upto),
+        next.upto.into(),
         if taken.is_empty() { Value::Null } else { Value::Bytes(&taken) },
         Value::Int8(next.taken.iter().map(|taken| taken.row).min().unwrap_or(next.row)),
     ];
@@ -234,7 +234,7 @@ pub fn remove_outdated(gid: GroupNo, pid: PartitionNo) -> i64 {
 
 /// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller must
 /// have blocked the group's pops with [`lock_alone`].
-pub fn replace_all(tables: &Tables, gid: GroupNo, pid: PartitionNo, upto: i64) {
+pub fn replace_all(tables: &Tables, gid: GroupNo, pid: PartitionNo, upto: Offset) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);

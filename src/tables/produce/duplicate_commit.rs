@@ -7,47 +7,42 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use queen_core::types::PartitionNo;
+use queen_core::types::{Offset, PartitionNo};
 
-const AT_OFFSET: Column<i64> = Column::at(1);
+const AT_OFFSET: Column<Offset> = Column::at(1);
 
 const DROPPED: Value<'_> = Value::Bool(false);
 const WANTED: Value<'_> = Value::Bool(true);
 
-fn keys(pid: PartitionNo, offset: i64, kind: Value<'static>) -> [Key<'static>; 3] {
-    [eq(1, pid), eq(2, Value::Int8(offset)), eq(3, kind)]
+fn keys(pid: PartitionNo, offset: Offset, kind: Value<'static>) -> [Key<'static>; 3] {
+    [eq(1, pid), eq(2, offset), eq(3, kind)]
 }
 
-pub fn insert(tables: &Tables, pid: PartitionNo, offset: i64) {
-    tables.duplicate_commit().borrow().insert(&[pid.into(), Value::Int8(offset), DROPPED]);
+pub fn insert(tables: &Tables, pid: PartitionNo, offset: Offset) {
+    tables.duplicate_commit().borrow().insert(&[pid.into(), offset.into(), DROPPED]);
 }
 
 /// Returns the first offset in `first..=last` with a duplicate that the caller does not see.
 pub fn first_unseen(
     tables: &Tables,
     pid: PartitionNo,
-    first: i64,
-    last: i64,
+    first: Offset,
+    last: Offset,
     caller: StatementSnapshot,
-) -> Option<i64> {
+) -> Option<Offset> {
     let table = tables.duplicate_commit().borrow();
-    let keys = [
-        eq(1, pid),
-        cmp(2, Compare::GreaterOrEqual, Value::Int8(first)),
-        cmp(2, Compare::LessOrEqual, Value::Int8(last)),
-        eq(3, DROPPED),
-    ];
+    let keys = [eq(1, pid), cmp(2, Compare::GreaterOrEqual, first), cmp(2, Compare::LessOrEqual, last), eq(3, DROPPED)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let mut rows = std::iter::from_fn(|| scan.forward().map(|row| (row.get(AT_OFFSET), row.origin)));
     rows.find(|&(_, origin)| !caller.sees(origin)).map(|(offset, _)| offset)
 }
 
 /// Makes the message count as started. A steady stream of duplicates would otherwise keep every pop from taking it.
-pub fn want(tables: &Tables, pid: PartitionNo, offset: i64) {
-    tables.duplicate_commit().borrow().insert(&[pid.into(), Value::Int8(offset), WANTED]);
+pub fn want(tables: &Tables, pid: PartitionNo, offset: Offset) {
+    tables.duplicate_commit().borrow().insert(&[pid.into(), offset.into(), WANTED]);
 }
 
-pub fn is_wanted(tables: &Tables, pid: PartitionNo, offset: i64) -> bool {
+pub fn is_wanted(tables: &Tables, pid: PartitionNo, offset: Offset) -> bool {
     let table = tables.duplicate_commit().borrow();
     table.scan(0, &keys(pid, offset, WANTED), Visibility::IncludingUncommitted).forward().is_some()
 }

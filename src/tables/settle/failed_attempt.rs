@@ -7,7 +7,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 
 const FAILED_AT: Column<Timestamp> = Column::at(3);
 const JOB: Column<Option<&str>> = Column::at(5);
@@ -17,7 +17,7 @@ const TRACEBACK: Column<Option<&str>> = Column::at(7);
 pub struct FailedAttempt {
     pub gid: GroupNo,
     pub pid: PartitionNo,
-    pub offset: i64,
+    pub offset: Offset,
     pub failed_at: Timestamp,
     /// How often the message has failed, including this attempt.
     pub failures: i64,
@@ -27,7 +27,7 @@ pub struct FailedAttempt {
 }
 
 /// Returns the last failure of the delivery's message at `offset`.
-pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<FailedAttempt> {
+pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: Offset) -> Option<FailedAttempt> {
     find(tables, (delivery.gid, delivery.pid), offset, delivery.failures.into(), delivery.failing_since?)
 }
 
@@ -35,7 +35,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
 pub fn find(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
-    offset: i64,
+    offset: Offset,
     failures: i64,
     since: Timestamp,
 ) -> Option<FailedAttempt> {

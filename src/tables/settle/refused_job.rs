@@ -6,7 +6,7 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
 
 const FIRST_AT: Column<Timestamp> = Column::at(4);
 const LEASE_ID: Column<LeaseId> = Column::at(5);
@@ -17,7 +17,7 @@ pub struct Refusal {
     pub is_repeated: bool,
 }
 
-pub fn add(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, lease: LeaseId) -> Refusal {
+pub fn add(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset, lease: LeaseId) -> Refusal {
     let (table, now) = (tables.refused_job().borrow(), clock::now());
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
     let refusal = scan.backward().map_or(Refusal { first_at: now, is_repeated: false }, |last| {

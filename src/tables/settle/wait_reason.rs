@@ -7,12 +7,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, PartitionNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 
 const REASON: Column<Option<&str>> = Column::at(4);
 
 /// Returns why the delivery's message at `offset` waits.
-pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<String> {
+pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: Offset) -> Option<String> {
     let table = tables.wait_reason().borrow();
 
     let keys = [eq(1, delivery.gid), eq(2, delivery.pid), eq(3, offset), eq(4, delivery.due_at)];
@@ -21,7 +21,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
 }
 
 /// Stores a reason in place of the one before it. Never waits.
-pub fn replace(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, due_at: Timestamp, reason: &str) {
+pub fn replace(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset, due_at: Timestamp, reason: &str) {
     let table = tables.wait_reason().borrow();
 
     // From the end, the scan meets no dead rows of earlier pauses.

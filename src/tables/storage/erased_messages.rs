@@ -11,12 +11,12 @@ pub fn key(qid: QueueNo) -> PartitionNo {
 }
 
 pub fn of_queue(tables: &Tables, qid: QueueNo) -> i64 {
-    segment::trimmed(tables, key(qid)) + 1
+    segment::trimmed(tables, key(qid)).messages_before() + 1
 }
 
 /// The caller holds the lock of maintenance.
 pub fn add(tables: &Tables, qid: QueueNo, messages: i64) {
     if messages > 0 {
-        segment::set_trimmed(tables, key(qid), of_queue(tables, qid) + messages - 1);
+        segment::set_trimmed(tables, key(qid), segment::trimmed(tables, key(qid)) + messages);
     }
 }

@@ -11,7 +11,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::storage::segment::DATA;
 use crate::tables::storage::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, Timestamp};
 
 /// Where an append begins.
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ pub struct End {
     /// The end before the first open append.
     pub settled: Tail,
     /// The value for the new segments.
-    pub open_from: Option<i64>,
+    pub open_from: Option<Offset>,
 }
 
 /// It stays the end only if the caller has the partition's turn or row lock. Each append moves `open_from` on, so the next one reads few rows.
@@ -56,7 +56,7 @@ pub fn settled_tail(tables: &Tables, pid: PartitionNo) -> Tail {
 }
 
 /// Returns the first open append that a committed one follows, with its base.
-pub fn first_open(tables: &Tables, pid: PartitionNo) -> Option<(i64, InProgress)> {
+pub fn first_open(tables: &Tables, pid: PartitionNo) -> Option<(Offset, InProgress)> {
     let (last, _) = segment::last(tables, pid, Visibility::CommittedNow)?;
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, last.open_from?, last.base, Visibility::IncludingUncommitted);
@@ -69,13 +69,13 @@ pub fn first_open(tables: &Tables, pid: PartitionNo) -> Option<(i64, InProgress)
 }
 
 /// Returns the offset behind which a group gets all messages that were stored at or after `time`, or are still open.
-pub fn offset_before(tables: &Tables, pid: PartitionNo, time: Timestamp) -> i64 {
+pub fn offset_before(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Offset {
     let tail = settled_tail(tables, pid);
     segment::first_since_upto(tables, pid, time, tail).map_or(tail.offset, |first| first - 1)
 }
 
 /// Returns the last segment that begins in `from..=upto`, before the first open one.
-fn last_settled(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Option<Head> {
+fn last_settled(tables: &Tables, pid: PartitionNo, from: Offset, upto: Offset) -> Option<Head> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, from, upto, Visibility::IncludingUncommitted);
     let mut settled = None;
@@ -94,19 +94,19 @@ pub enum Gap {
     /// An append may still commit it, or has just done so.
     Open,
     /// No message will ever have the offset. The next one has this offset.
-    Hole(i64),
+    Hole(Offset),
 }
 
-pub fn gap_at(tables: &Tables, pid: PartitionNo, offset: i64) -> Gap {
+pub fn gap_at(tables: &Tables, pid: PartitionNo, offset: Offset) -> Gap {
     let segments = segment::open(tables);
-    let mut scan = segments.scan(pid, offset, i64::MAX, Visibility::IncludingUncommitted);
+    let mut scan = segments.scan(pid, offset, Offset::MAX, Visibility::IncludingUncommitted);
     let Some(next) = scan.forward().map(|row| segments.head(&row)) else { return Gap::NoMessage };
     if next.base == offset || scan.open_writer().is_some() {
         return Gap::Open;
     }
     drop(scan);
     // The first scan can miss a segment that is inserted behind it. This one cannot, because `next` was inserted later.
-    let mut scan = segments.scan(pid, 0, next.base - 1, Visibility::IncludingUncommitted);
+    let mut scan = segments.scan(pid, Offset::FIRST, next.base - 1, Visibility::IncludingUncommitted);
     match scan.backward().map(|row| segments.head(&row)) {
         Some(before) if before.end >= offset => Gap::Open,
         _ if next.may_follow_hole_at(offset) => Gap::Hole(next.base),
@@ -119,8 +119,8 @@ pub fn gap_at(tables: &Tables, pid: PartitionNo, offset: i64) -> Gap {
 pub fn walk(
     tables: &Tables,
     pid: PartitionNo,
-    from: i64,
-    upto: i64,
+    from: Offset,
+    upto: Offset,
     mut visit: impl FnMut(Stored) -> Result<bool>,
 ) -> Result<()> {
     walk_heads(tables, pid, from, upto, |_, load| visit(load()))
@@ -130,8 +130,8 @@ pub fn walk(
 pub fn walk_heads(
     tables: &Tables,
     pid: PartitionNo,
-    mut from: i64,
-    upto: i64,
+    mut from: Offset,
+    upto: Offset,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
     loop {
@@ -148,9 +148,9 @@ pub fn walk_heads(
 }
 
 /// Returns an open append, from the base `from` on, that may have a message with this id.
-pub fn open_with_id(tables: &Tables, pid: PartitionNo, from: i64, id: MessageId) -> Option<InProgress> {
+pub fn open_with_id(tables: &Tables, pid: PartitionNo, from: Offset, id: MessageId) -> Option<InProgress> {
     let segments = segment::open(tables);
-    let mut scan = segments.scan(pid, from, i64::MAX, Visibility::IncludingUncommitted);
+    let mut scan = segments.scan(pid, from, Offset::MAX, Visibility::IncludingUncommitted);
     let has_id = |parsed: Segment<'_>| (0..parsed.len()).any(|i| parsed.id(i) == Some(id));
     while scan.forward().is_some() {
         if let Some(other) = scan.open_writer()
@@ -176,8 +176,8 @@ pub fn open_with_key(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<InP
 }
 
 /// Returns the time of the first segment behind `offset`, committed or not.
-pub fn time_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Timestamp> {
+pub fn time_after(tables: &Tables, pid: PartitionNo, offset: Offset) -> Option<Timestamp> {
     let segments = segment::open(tables);
-    let mut scan = segments.scan(pid, offset + 1, i64::MAX, Visibility::IncludingUncommitted);
+    let mut scan = segments.scan(pid, offset + 1, Offset::MAX, Visibility::IncludingUncommitted);
     scan.forward().map(|row| segments.head(&row).created_at)
 }

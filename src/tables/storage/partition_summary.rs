@@ -8,7 +8,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
-use queen_core::types::{Micros, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{Micros, Offset, PartitionNo, QueueNo, Timestamp};
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
 const PID: Column<PartitionNo> = Column::at(1);
@@ -37,6 +37,11 @@ pub struct Totals {
 }
 
 impl Totals {
+    /// For the totals of one partition.
+    pub fn last_offset(&self) -> Offset {
+        Offset::after_messages(self.appended) - 1
+    }
+
     pub fn of_partition(messages: i64, appended: i64, segments: i64, bytes: i64) -> Totals {
         Totals { partitions: 1, partitions_with_messages: i64::from(messages > 0), messages, appended, segments, bytes }
     }

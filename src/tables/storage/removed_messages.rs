@@ -11,7 +11,7 @@ pub fn key(qid: QueueNo) -> PartitionNo {
 }
 
 pub fn of_queue(tables: &Tables, qid: QueueNo) -> i64 {
-    segment::trimmed(tables, key(qid)) + 1
+    segment::trimmed(tables, key(qid)).messages_before() + 1
 }
 
 /// The caller holds the lock of maintenance.

@@ -10,19 +10,19 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
-use queen_core::types::{MessageId, PartitionNo, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, Timestamp};
 use std::cell::Ref;
 
 const PID: Column<PartitionNo> = Column::at(0);
-const BASE: Column<i64> = Column::at(1);
+const BASE: Column<Offset> = Column::at(1);
 const FRAMES: Column<i32> = Column::at(2);
 const CREATED_AT: Column<Timestamp> = Column::at(3);
 pub(in crate::tables) const DATA: Column<&[u8]> = Column::at(4);
-const TRIMMED_UPTO: Column<i64> = Column::at(1);
+const TRIMMED_UPTO: Column<Offset> = Column::at(1);
 
 pub struct Stored {
     pub pid: PartitionNo,
-    pub base: i64,
+    pub base: Offset,
     pub frames: i64,
     pub created_at: Timestamp,
     pub data: Vec<u8>,
@@ -30,7 +30,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    pub fn end(&self) -> i64 {
+    pub fn end(&self) -> Offset {
         self.base + self.frames - 1
     }
 
@@ -62,7 +62,7 @@ impl Stored {
     }
 
     /// Reads the message at `offset`.
-    pub fn frame(&self, offset: i64) -> Result<OwnedFrame> {
+    pub fn frame(&self, offset: Offset) -> Result<OwnedFrame> {
         let at = usize::try_from(offset - self.base).unwrap_or(usize::MAX);
         self.parse_to_decompress(TARGET_BLOCK_BYTES)?.read_frame(at).map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
@@ -77,7 +77,7 @@ impl Stored {
 #[derive(Clone, Copy, Debug)]
 pub struct Tail {
     /// The last offset ever written, or -1 if the partition has never had a message.
-    pub offset: i64,
+    pub offset: Offset,
     /// Time at which the partition's last stored messages were written, or `None` if it has no stored messages.
     pub written_at: Option<Timestamp>,
 }
@@ -95,7 +95,7 @@ impl Tail {
 /// The open table.
 pub(in crate::tables) struct Segments<'t> {
     table: Ref<'t, Table>,
-    open_from: Option<Column<Option<i64>>>,
+    open_from: Option<Column<Option<Offset>>>,
 }
 
 pub(in crate::tables) fn open(tables: &Tables) -> Segments<'_> {
@@ -105,13 +105,9 @@ pub(in crate::tables) fn open(tables: &Tables) -> Segments<'_> {
 
 impl Segments<'_> {
     /// Scans the segments that begin at the offsets `from` to `upto`.
-    pub fn scan(&self, pid: PartitionNo, from: i64, upto: i64, visibility: Visibility) -> Scan<'_> {
-        let keys = [
-            eq(1, pid),
-            cmp(2, Compare::GreaterOrEqual, Value::Int8(from)),
-            cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
-        ];
-        self.table.scan(0, &keys[..if upto == i64::MAX { 2 } else { 3 }], visibility)
+    pub fn scan(&self, pid: PartitionNo, from: Offset, upto: Offset, visibility: Visibility) -> Scan<'_> {
+        let keys = [eq(1, pid), cmp(2, Compare::GreaterOrEqual, from), cmp(2, Compare::LessOrEqual, upto)];
+        self.table.scan(0, &keys[..if upto == Offset::MAX { 2 } else { 3 }], visibility)
     }
 
     pub fn head(&self, row: &Row<'_>) -> Head {
@@ -138,7 +134,7 @@ fn stored(row: &Row<'_>) -> Stored {
 }
 
 thread_local! {
-    static LAST_BASE: NewestRowCache<PartitionNo, i64> = const { NewestRowCache::new() };
+    static LAST_BASE: NewestRowCache<PartitionNo, Offset> = const { NewestRowCache::new() };
 }
 
 /// Forgets which segment of each partition is the newest, because a rollback may have removed that segment.
@@ -149,12 +145,12 @@ pub fn forget_places() {
 /// Returns the partition's newest segment, and whether another transaction has written it and is still open.
 pub fn last(tables: &Tables, pid: PartitionNo, visibility: Visibility) -> Option<(Head, bool)> {
     let segments = open(tables);
-    let last_from = |from: i64| {
-        let mut scan = segments.scan(pid, from, i64::MAX, visibility);
+    let last_from = |from: Offset| {
+        let mut scan = segments.scan(pid, from, Offset::MAX, visibility);
         let head = scan.backward().map(|row| segments.head(&row))?;
         Some((head, scan.open_writer().is_some()))
     };
-    let found = LAST_BASE.with(|cache| cache.get(pid)).and_then(last_from).or_else(|| last_from(0))?;
+    let found = LAST_BASE.with(|cache| cache.get(pid)).and_then(last_from).or_else(|| last_from(Offset::FIRST))?;
     LAST_BASE.with(|cache| cache.set(pid, found.0.base));
     Some(found)
 }
@@ -166,15 +162,20 @@ pub fn tail(tables: &Tables, pid: PartitionNo, visibility: Visibility) -> Tail {
 }
 
 /// Returns whether the partition's newest segment, as cached by this backend (committed or not), begins after `offset`.
-pub fn has_seen_after(pid: PartitionNo, offset: i64) -> bool {
+pub fn has_seen_after(pid: PartitionNo, offset: Offset) -> bool {
     LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
 }
 
 /// Returns the highest offset that retention has deleted, or -1 if retention has deleted nothing.
-pub fn trimmed(tables: &Tables, pid: PartitionNo) -> i64 {
+pub fn trimmed(tables: &Tables, pid: PartitionNo) -> Offset {
     let table = tables.trimmed().borrow();
     let mut scan = table.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
-    scan.backward().map_or(-1, |row| row.get(TRIMMED_UPTO))
+    scan.backward().map_or(Offset::BEFORE_FIRST, |row| row.get(TRIMMED_UPTO))
+}
+
+/// Like [`trimmed`], but returns `None` if retention has deleted nothing.
+pub fn last_deleted(tables: &Tables, pid: PartitionNo) -> Option<Offset> {
+    Some(trimmed(tables, pid)).filter(|&offset| offset >= Offset::FIRST)
 }
 
 /// Deletes a dropped partition's rows from the table `trimmed`, which stores the highest offset deleted by retention.
@@ -189,18 +190,18 @@ fn trimmed_rows(trimmed: &Table, pid: PartitionNo) -> Vec<Tid> {
 }
 
 pub struct NewSegment<'a> {
-    pub base: i64,
+    pub base: Offset,
     pub frames: usize,
     pub created_at: Timestamp,
     pub data: &'a [u8],
-    pub open_from: Option<i64>,
+    pub open_from: Option<Offset>,
 }
 
 pub fn insert(tables: &Tables, pid: PartitionNo, new: &NewSegment<'_>) {
     let Segments { table, open_from: column } = open(tables);
     let row = [
         pid.into(),
-        Value::Int8(new.base),
+        new.base.into(),
         Value::Int4(new.frames as i32),
         Value::Time(new.created_at),
         Value::Bytes(new.data),
@@ -213,36 +214,37 @@ pub fn insert(tables: &Tables, pid: PartitionNo, new: &NewSegment<'_>) {
     let column = column.unwrap_or_else(|| pgrx::error!("table queen.segment has lost its column open_from"));
     let mut row = row.to_vec();
     row.resize(column.position(), Value::Null);
-    row.push(Value::Int8(open_from));
+    row.push(open_from.into());
     table.insert(&row);
 }
 
 /// A segment without its messages.
 #[derive(Clone, Copy)]
 pub struct Head {
-    pub base: i64,
-    pub end: i64,
+    pub base: Offset,
+    pub end: Offset,
     pub created_at: Timestamp,
     /// See [`super::overlap`].
-    pub open_from: Option<i64>,
+    pub open_from: Option<Offset>,
     pub origin: Origin,
 }
 
 impl Head {
     /// Returns whether the append of `offset` may have been open when this segment was written.
-    pub fn may_follow_hole_at(&self, offset: i64) -> bool {
+    pub fn may_follow_hole_at(&self, offset: Offset) -> bool {
         self.open_from.is_some_and(|from| from <= offset)
     }
 }
 
 /// Calls `read` with the row of the last segment that begins at or before `offset`.
-fn last_from<T>(segments: &Segments<'_>, pid: PartitionNo, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
+fn last_from<T>(segments: &Segments<'_>, pid: PartitionNo, offset: Offset, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
     for reach in [16, 1024, i64::MAX] {
-        let mut scan = segments.scan(pid, offset.saturating_sub(reach).max(0), offset, Visibility::CommittedNow);
+        let mut scan =
+            segments.scan(pid, offset.saturating_sub(reach).max(Offset::FIRST), offset, Visibility::CommittedNow);
         if let Some(row) = scan.backward() {
             return Some(read(&row));
         }
-        if offset <= reach {
+        if offset.messages_before() <= reach {
             break;
         }
     }
@@ -250,26 +252,26 @@ fn last_from<T>(segments: &Segments<'_>, pid: PartitionNo, offset: i64, read: im
 }
 
 /// Returns the segment that contains `offset` or, if there is none, the last segment before the offset.
-pub fn at_or_before(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Head> {
+pub fn at_or_before(tables: &Tables, pid: PartitionNo, offset: Offset) -> Option<Head> {
     let segments = open(tables);
     last_from(&segments, pid, offset, |row| segments.head(row))
 }
 
 /// Returns the segment that contains `offset` or, if that is in a gap, the next committed one.
-pub fn at_or_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Head> {
+pub fn at_or_after(tables: &Tables, pid: PartitionNo, offset: Offset) -> Option<Head> {
     let mut found = at_or_before(tables, pid, offset).filter(|head| head.end >= offset);
     if found.is_none() {
-        heads(tables, pid, offset, i64::MAX, |head| found.replace(head).is_some());
+        heads(tables, pid, offset, Offset::MAX, |head| found.replace(head).is_some());
     }
     found
 }
 
 /// Like [`at_or_before`], with the messages.
-pub fn stored_at_or_before(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Stored> {
+pub fn stored_at_or_before(tables: &Tables, pid: PartitionNo, offset: Offset) -> Option<Stored> {
     last_from(&open(tables), pid, offset, stored)
 }
 
-pub fn holding(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Stored> {
+pub fn holding(tables: &Tables, pid: PartitionNo, offset: Offset) -> Option<Stored> {
     stored_at_or_before(tables, pid, offset).filter(|found| found.end() >= offset)
 }
 
@@ -281,8 +283,8 @@ pub fn holding(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Stored>
 pub fn walk_heads(
     tables: &Tables,
     pid: PartitionNo,
-    from: i64,
-    upto: i64,
+    from: Offset,
+    upto: Offset,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
     // First try the common case that the messages of a table row begin exactly at the offset `from`, because that saves
@@ -300,8 +302,8 @@ pub fn walk_heads(
 fn walk_from(
     tables: &Tables,
     pid: PartitionNo,
-    start: i64,
-    upto: i64,
+    start: Offset,
+    upto: Offset,
     visit: &mut impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<bool> {
     let segments = open(tables);
@@ -322,12 +324,12 @@ fn walk_from(
 
 /// Returns the offset of the first message that was written at or after `time`. Uses a binary search over offsets,
 /// because later segments always have later times.
-pub fn first_since(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<i64> {
+pub fn first_since(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<Offset> {
     first_since_upto(tables, pid, time, tail(tables, pid, Visibility::CommittedNow))
 }
 
 /// Like [`first_since`], among the messages up to `tail`.
-pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: Timestamp, tail: Tail) -> Option<i64> {
+pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: Timestamp, tail: Tail) -> Option<Offset> {
     if tail.written_at.is_none_or(|at| at < time) {
         return None;
     }
@@ -362,7 +364,7 @@ pub fn find_by_id(
     id: MessageId,
     from: Timestamp,
     to: Timestamp,
-) -> Result<Option<i64>> {
+) -> Result<Option<Offset>> {
     let Some(start) = first_since(tables, pid, from) else { return Ok(None) };
     let mut found = None;
     walk_all(tables, pid, start, |head, load| {
@@ -381,11 +383,11 @@ pub fn find_by_id(
 pub fn walk_all(
     tables: &Tables,
     pid: PartitionNo,
-    from: i64,
+    from: Offset,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
     let segments = open(tables);
-    let mut scan = segments.scan(pid, from, i64::MAX, Visibility::CommittedNow);
+    let mut scan = segments.scan(pid, from, Offset::MAX, Visibility::CommittedNow);
     while let Some(row) = scan.forward()
         && visit(segments.head(&row), &|| stored(&row))?
     {}
@@ -393,7 +395,7 @@ pub fn walk_all(
 }
 
 /// Calls `visit` with the segments that begin at the offsets `from` to `upto`, oldest first, until it returns `false`.
-pub fn heads(tables: &Tables, pid: PartitionNo, from: i64, upto: i64, mut visit: impl FnMut(Head) -> bool) {
+pub fn heads(tables: &Tables, pid: PartitionNo, from: Offset, upto: Offset, mut visit: impl FnMut(Head) -> bool) {
     let segments = open(tables);
     let mut scan = segments.scan(pid, from, upto, Visibility::CommittedNow);
     while scan.forward().is_some_and(|row| visit(segments.head(&row))) {}
@@ -404,7 +406,7 @@ pub fn heads(tables: &Tables, pid: PartitionNo, from: i64, upto: i64, mut visit:
 /// Also visits the segments of open appends, without an XID.
 pub fn heads_backward(tables: &Tables, pid: PartitionNo, mut visit: impl FnMut(Head, Option<u32>) -> bool) {
     let segments = open(tables);
-    let mut scan = segments.scan(pid, 0, i64::MAX, Visibility::IncludingUncommitted);
+    let mut scan = segments.scan(pid, Offset::FIRST, Offset::MAX, Visibility::IncludingUncommitted);
     while let Some(head) = scan.backward().map(|row| segments.head(&row))
         && visit(head, scan.inserted_by().filter(|_| scan.open_writer().is_none()))
     {}
@@ -424,7 +426,7 @@ impl std::ops::AddAssign for Size {
 }
 
 /// Measures the segments that begin at the offsets `from` to `upto`.
-pub fn size(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Size {
+pub fn size(tables: &Tables, pid: PartitionNo, from: Offset, upto: Offset) -> Size {
     size_of_rows(open(tables).scan(pid, from, upto, Visibility::CommittedNow), |_| {})
 }
 
@@ -440,7 +442,7 @@ fn size_of_rows(mut scan: Scan<'_>, mut visit: impl FnMut(Tid)) -> Size {
 /// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`], and
 /// pass the result to [`note_deletion`](super::changed_partition::note_deletion).
 #[must_use]
-pub fn delete(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Size {
+pub fn delete(tables: &Tables, pid: PartitionNo, from: Offset, upto: Offset) -> Size {
     let (segments, mut old) = (open(tables), Vec::new());
     let size = size_of_rows(segments.scan(pid, from, upto, Visibility::CommittedNow), |tid| old.push(tid));
     old.into_iter().for_each(|tid| segments.table.delete(tid));
@@ -448,13 +450,13 @@ pub fn delete(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Size {
 }
 
 /// Stores `upto` as the highest offset that retention has deleted.
-pub fn set_trimmed(tables: &Tables, pid: PartitionNo, upto: i64) {
+pub fn set_trimmed(tables: &Tables, pid: PartitionNo, upto: Offset) {
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
     // Keep the previous row that says up to which offset the partition's messages were deleted, because a concurrent
     // reader may miss the new row.
     old.pop();
-    table.insert(&[pid.into(), Value::Int8(upto)]);
+    table.insert(&[pid.into(), upto.into()]);
     for tid in old {
         table.delete(tid);
     }

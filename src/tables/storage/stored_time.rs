@@ -8,9 +8,9 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::storage::overlap;
-use queen_core::types::{PartitionNo, Timestamp};
+use queen_core::types::{Offset, PartitionNo, Timestamp};
 
-const UPTO: Column<i64> = Column::at(1);
+const UPTO: Column<Offset> = Column::at(1);
 const AT: Column<Timestamp> = Column::at(2);
 
 pub fn is_ahead(created_at: Timestamp, now: Timestamp) -> bool {
@@ -18,27 +18,27 @@ pub fn is_ahead(created_at: Timestamp, now: Timestamp) -> bool {
 }
 
 /// Returns the time from which delays, retention and the window for duplicates count. It is never too early.
-pub fn of(tables: &Tables, pid: PartitionNo, offset: i64, created_at: Timestamp, now: Timestamp) -> Timestamp {
+pub fn of(tables: &Tables, pid: PartitionNo, offset: Offset, created_at: Timestamp, now: Timestamp) -> Timestamp {
     if !is_ahead(created_at, now) {
         return created_at;
     }
     let table = tables.stored_time().borrow();
-    let keys = [eq(1, pid), cmp(2, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, pid), cmp(2, Compare::GreaterOrEqual, offset)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     // The clock may have been set back again.
     std::iter::from_fn(|| scan.forward().map(|row| row.get(AT))).find(|&at| !is_ahead(at, now)).unwrap_or(created_at)
 }
 
 /// Returns the last offset that is dated ahead, but was stored by this time.
-pub fn last_by(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<i64> {
+pub fn last_by(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<Offset> {
     let table = tables.stored_time().borrow();
     let mut scan = table.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
     let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.get(UPTO), row.get(AT))));
     rows.find(|&(_, at)| at <= time).map(|(upto, _)| upto)
 }
 
-pub fn insert(tables: &Tables, pid: PartitionNo, upto: i64, now: Timestamp) {
-    tables.stored_time().borrow().insert(&[pid.into(), Value::Int8(upto), Value::Time(now)]);
+pub fn insert(tables: &Tables, pid: PartitionNo, upto: Offset, now: Timestamp) {
+    tables.stored_time().borrow().insert(&[pid.into(), upto.into(), Value::Time(now)]);
 }
 
 /// Lets the age of the messages begin now that were stored before the clock was set back.

@@ -7,35 +7,40 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
-use queen_core::types::PartitionNo;
+use queen_core::types::{Offset, PartitionNo};
 use std::collections::BTreeSet;
 
 const PID: Column<PartitionNo> = Column::at(0);
-const AT_OFFSET: Column<i64> = Column::at(2);
+const AT_OFFSET: Column<Offset> = Column::at(2);
 
 /// The range of pids that one step of [`partitions_with`] covers.
 const PIDS_PER_STEP: i64 = 1024;
 
 /// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
-pub fn candidates(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<i64> {
+pub fn candidates(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<Offset> {
     let mut offsets = stored_offsets(tables, pid, hash);
-    offsets.retain(|&offset| offset >= 0);
+    offsets.retain(|&offset| offset >= Offset::FIRST);
     offsets
 }
 
 /// Returns the offset of the last message that has [given up](give_up) a key with this hash. It may be deleted.
-pub fn last_given_up(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<i64> {
-    stored_offsets(tables, pid, hash).into_iter().filter(|&mark| mark < 0).map(|mark| !mark).max()
+pub fn last_given_up(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<Offset> {
+    stored_offsets(tables, pid, hash).into_iter().filter(|&mark| mark < Offset::FIRST).map(complement).max()
 }
 
 /// Takes the key from a settled message, so that lookups stay fast however often it is used again. A mark remains, the
 /// complement of the offset, until the key's next message is deleted or gives it up.
-pub fn give_up(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
+pub fn give_up(tables: &Tables, pid: PartitionNo, hash: u64, offset: Offset) {
     delete(tables, pid, hash, offset);
-    insert(tables, pid, hash, !offset);
+    insert(tables, pid, hash, complement(offset));
 }
 
-fn stored_offsets(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<i64> {
+/// Turns an offset into its mark, which is negative, and back.
+fn complement(offset: Offset) -> Offset {
+    Offset::new(!offset.raw())
+}
+
+fn stored_offsets(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<Offset> {
     let table = tables.transaction_id().borrow();
     let mut scan = table.scan(0, &[eq(1, pid), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
     let mut found = Vec::new();
@@ -71,14 +76,16 @@ pub fn index_pages() -> i64 {
     spi::select("measuring an index", statement, &[], |row| row[1].value()).pop().flatten().unwrap_or_default()
 }
 
-pub fn insert(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
-    tables.transaction_id().borrow().insert(&[pid.into(), Value::Int8(hash as i64), Value::Int8(offset)]);
+pub fn insert(tables: &Tables, pid: PartitionNo, hash: u64, offset: Offset) {
+    tables.transaction_id().borrow().insert(&[pid.into(), Value::Int8(hash as i64), offset.into()]);
 }
 
 /// Deletes the row of a message, and the marks of earlier ones.
-pub fn delete(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
+pub fn delete(tables: &Tables, pid: PartitionNo, hash: u64, offset: Offset) {
     let keys = [eq(1, pid), eq(2, Value::Int8(hash as i64))];
-    delete_where(tables, &keys, |row| row.get(AT_OFFSET) == offset || (0..offset).contains(&!row.get(AT_OFFSET)));
+    delete_where(tables, &keys, |row| {
+        row.get(AT_OFFSET) == offset || (Offset::FIRST..offset).contains(&complement(row.get(AT_OFFSET)))
+    });
 }
 
 pub fn delete_of_partition(tables: &Tables, pid: PartitionNo) {

@@ -4,7 +4,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::headers::Headers;
-use crate::types::{FlowId, GroupNo, MessageId, PartitionNo, QueueNo, Timestamp};
+use crate::types::{FlowId, GroupNo, MessageId, Offset, PartitionNo, QueueNo, Timestamp};
 use crate::{id, input, names};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -54,7 +54,7 @@ pub struct JobFilter {
     /// When the job was enqueued.
     pub times: std::ops::Range<Timestamp>,
     /// Only the message at this offset of the partition, and those that its group gets before it.
-    pub up_to_offset: Option<i64>,
+    pub up_to_offset: Option<Offset>,
     states: Vec<LiveState>,
     job: Option<String>,
     /// In lower case.
@@ -83,7 +83,7 @@ impl JobFilter {
             group: text("consumerGroup")?,
             partition: text("partition")?,
             times: time("from")?.unwrap_or(Timestamp::MIN)..time("to")?.unwrap_or(Timestamp::MAX),
-            up_to_offset: given.get("upToOffset").map(read_offset).transpose()?,
+            up_to_offset: given.get("upToOffset").map(read_offset).transpose()?.map(Offset::new),
             states: given.get("state").map_or(Ok(LiveState::ALL.to_vec()), read_states)?,
             job: text("job")?,
             text: text("text")?.map(|text| lower_case(&text)),
@@ -234,12 +234,12 @@ pub enum Rank {
 
 impl JobCursor {
     /// Returns the place of a job that is stored in a partition.
-    pub fn of_stored(state: LiveState, rank: Rank, pid: PartitionNo, gid: GroupNo, offset: i64) -> Self {
+    pub fn of_stored(state: LiveState, rank: Rank, pid: PartitionNo, gid: GroupNo, offset: Offset) -> Self {
         let rank = match rank {
             Rank::Time(time) => time.raw(),
             Rank::Queue(qid) => qid.raw(),
         };
-        Self { state, key: [rank, pid.raw(), gid.raw(), offset] }
+        Self { state, key: [rank, pid.raw(), gid.raw(), offset.raw()] }
     }
 
     /// Returns the place of a scheduled job.
@@ -267,8 +267,8 @@ impl JobCursor {
     }
 
     /// Returns the offset of a stored job.
-    pub fn offset(self) -> i64 {
-        self.key[3]
+    pub fn offset(self) -> Offset {
+        Offset::new(self.key[3])
     }
 
     /// Reads a result of [`Self::to_text`].

@@ -1,6 +1,6 @@
 //! What becomes of a job that a worker cannot run, although one with other code may. Times are microseconds.
 
-use crate::types::{Micros, PartitionNo};
+use crate::types::{Micros, Offset, PartitionNo};
 
 /// The pause if another worker can run the job.
 const HAND_OVER_PAUSE: Micros = Micros::from_seconds(1);
@@ -21,8 +21,8 @@ pub fn pause(wait: Option<Micros>, refused_for: Micros, has_other_handler: bool,
 }
 
 /// Returns the `number` of a job for [`pause`].
-pub fn number_of(pid: PartitionNo, offset: i64) -> i64 {
-    pid.raw() + offset
+pub fn number_of(pid: PartitionNo, offset: Offset) -> i64 {
+    pid.raw() + offset.raw()
 }
 
 #[cfg(test)]

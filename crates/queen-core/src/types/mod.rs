@@ -7,9 +7,11 @@ mod id;
 mod micros;
 mod number;
 pub mod of;
+mod offset;
 mod time;
 
 pub use id::{DeadLetterId, FlowId, Id, KindHash, LeaseId, MessageId, PartitionId, PlanId, TenantId, TraceId};
 pub use micros::Micros;
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};
+pub use offset::Offset;
 pub use time::{Moment, Steady, Timestamp};

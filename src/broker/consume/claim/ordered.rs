@@ -14,7 +14,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::storage::segment;
 use queen_core::delivery::ack::NextLease;
 use queen_core::delivery::limit::Allowed;
-use queen_core::types::Timestamp;
+use queen_core::types::{Offset, Timestamp};
 
 pub(super) fn claim(
     consumer: &Consumer<'_>,
@@ -80,9 +80,10 @@ pub(super) fn claim(
     // deleted before the caller deletes the hint.
     let is_drained =
         matches!((&read, found_by), (Ok(Deliverable::Nothing | Deliverable::Uncommitted(_)), FoundBy::Hint(..)));
-    let trimmed = if is_drained && !cursor.is_held_up() { segment::trimmed(tables, cursor.pid) } else { -1 };
-    let is_behind =
-        trimmed >= 0 && (cursor.committed < trimmed || (!cursor.is_stored() && cursor.committed == trimmed));
+    let trimmed =
+        if is_drained && !cursor.is_held_up() { segment::trimmed(tables, cursor.pid) } else { Offset::BEFORE_FIRST };
+    let is_behind = trimmed >= Offset::FIRST
+        && (cursor.committed < trimmed || (!cursor.is_stored() && cursor.committed == trimmed));
     if is_behind {
         cursor.committed = trimmed;
         cursor.deliveries.advance(trimmed);
@@ -131,7 +132,7 @@ fn read_next(
         failures: cursor.retries,
         failing_since: cursor.failing_since,
         reading: cursor.replay_at.map_or(Reading::InOrder, |_| Reading::Replay { place: cursor.committed }),
-        ..Range::new(cursor.leased_after(), cursor.replay_at.unwrap_or(i64::MAX), &cursor.deliveries)
+        ..Range::new(cursor.leased_after(), cursor.replay_at.unwrap_or(Offset::MAX), &cursor.deliveries)
     };
     let read =
         if consumer.group.conflation { reader.newest(&mut range, budget) } else { reader.in_order(&mut range, budget) };

@@ -17,7 +17,7 @@ use crate::tables::storage::segment;
 use queen_core::defaults::Rule;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::limit::History;
-use queen_core::types::Timestamp;
+use queen_core::types::{Offset, Timestamp};
 use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
@@ -142,12 +142,12 @@ impl Pop<'_, '_> {
     }
 
     /// Returns the offset of the next new message if that is an event for another process.
-    fn deliver_next_new(&mut self) -> Result<Option<i64>> {
+    fn deliver_next_new(&mut self) -> Result<Option<Offset>> {
         if self.is_complete() || self.consumer.must_drain() {
             return Ok(None);
         }
         let ((gid, pid), counts) = (self.consumer.ids(), DeliveryCounts::default());
-        let mut range = Range::new(self.held.received.upto, i64::MAX, &counts);
+        let mut range = Range::new(self.held.received.upto, Offset::MAX, &counts);
         let read = self.reader.in_order(&mut range, &mut self.request.budget);
         self.held.received.take_upto(range.after);
         match read {
@@ -248,7 +248,7 @@ impl Pop<'_, '_> {
     }
 
     /// Delivers the messages of `delivery` up to the offset `upto`, and returns the rest, which may be empty.
-    fn deliver_again(&mut self, delivery: &Delivery, upto: i64) -> Delivery {
+    fn deliver_again(&mut self, delivery: &Delivery, upto: Offset) -> Delivery {
         let counts = DeliveryCounts::of_history(delivery.last, history(delivery));
         let mut range = Range {
             failures: delivery.failures,

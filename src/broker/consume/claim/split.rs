@@ -62,7 +62,7 @@ pub fn in_worker(ids: &str) {
         delivery::delete(tables, &delivery);
         let singles = room.min(delivery.messages() - 1);
         room -= singles;
-        for first in delivery.first..delivery.first + singles {
+        for first in delivery.first.through(delivery.first + singles - 1) {
             delivery::insert(tables, &Delivery { first, last: first, ..delivery });
         }
         delivery::insert(tables, &Delivery { first: delivery.first + singles, ..delivery });

@@ -10,7 +10,7 @@ use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::position::delivery::{self, Due};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
+use queen_core::types::{GroupNo, Offset, PartitionNo, QueueNo, Timestamp};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ pub struct LeftEvents {
     /// When the first event was left.
     since: Timestamp,
     /// Partition and offset.
-    events: BTreeSet<(PartitionNo, i64)>,
+    events: BTreeSet<(PartitionNo, Offset)>,
     /// How many partitions the current pop or wait has found unchanged.
     unchanged_partitions: usize,
     /// How many pops since the session's last wait have found nothing but these events.
@@ -97,7 +97,7 @@ impl LeftEvents {
 
     /// Notes an event by the offsets at which a position can point to it. The commit wakes all consumers, because nothing
     /// tells which of them has the handler.
-    pub fn add(&mut self, consumer: &Consumer<'_>, offsets: [i64; 2]) {
+    pub fn add(&mut self, consumer: &Consumer<'_>, offsets: [Offset; 2]) {
         if self.events.is_empty() {
             self.qid = consumer.queue.qid;
             self.group.clone_from(&consumer.group.name);
@@ -107,12 +107,12 @@ impl LeftEvents {
         transaction::wake_consumers(consumer.queue.qid);
     }
 
-    pub fn has(&self, pid: PartitionNo, offset: i64) -> bool {
+    pub fn has(&self, pid: PartitionNo, offset: Offset) -> bool {
         self.events.contains(&(pid, offset))
     }
 
     pub fn count_in(&self, pid: PartitionNo) -> usize {
-        self.events.range((pid, i64::MIN)..=(pid, i64::MAX)).count()
+        self.events.range((pid, Offset::MIN)..=(pid, Offset::MAX)).count()
     }
 
     /// Like [`delivery::due`], without the events that were left.

@@ -6,7 +6,7 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::outcomes::outcome;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::DeadLetterId;
+use queen_core::types::{DeadLetterId, Offset};
 
 /// What a range is to its group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub enum Reading {
     InOrder,
     /// Only the replay that stands in this place.
     Replay {
-        place: i64,
+        place: Offset,
     },
 }
 
@@ -25,7 +25,7 @@ pub enum Detour {
     /// Wait for this dead letter.
     Block(DeadLetterId),
     /// Deliver the replay at this offset.
-    Replay(i64),
+    Replay(Offset),
 }
 
 impl Reader<'_> {
@@ -71,7 +71,7 @@ impl Reader<'_> {
     }
 
     /// Moves the range to [`blocked::first_deleted_place`]. Returns whether there is one.
-    pub(super) fn enter_deleted_place(&self, range: &mut Range<'_>, trimmed: i64) -> bool {
+    pub(super) fn enter_deleted_place(&self, range: &mut Range<'_>, trimmed: Offset) -> bool {
         if range.reading != Reading::InOrder {
             return false;
         }
@@ -81,7 +81,7 @@ impl Reader<'_> {
         true
     }
 
-    fn enter(&self, range: &mut Range<'_>, place: i64) {
+    fn enter(&self, range: &mut Range<'_>, place: Offset) {
         let key = self.consumer.substitutes();
         range.skip_to(place);
         if let Some(reservation) = key.of_places(place..=place).into_iter().find(|one| one.reserved_for().is_some()) {

@@ -21,7 +21,7 @@ use queen_core::delivery::limit::Allowed;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::Frame;
-use queen_core::types::Timestamp;
+use queen_core::types::{Offset, Timestamp};
 
 /// Maximum number of undeliverable messages that one pop turns into dead letters, because the client waits until all
 /// these dead letters are written.
@@ -61,8 +61,8 @@ impl Reader<'_> {
                 let cause = self.cause(range, offset, self.headers_with_deadline(frame));
                 match (cause.filter(|_| !found.ignores(offset)), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
-                    (Some(_), Some((first, last))) if last == i64::MAX => deliver = Some((first, offset - 1)),
-                    (None, None) => deliver = Some((offset, i64::MAX)),
+                    (Some(_), Some((first, last))) if last == Offset::MAX => deliver = Some((first, offset - 1)),
+                    (None, None) => deliver = Some((offset, Offset::MAX)),
                     _ => {}
                 }
                 Ok(())
@@ -96,7 +96,7 @@ impl Reader<'_> {
         frame.headers.filter(|_| !(is_copy && self.consumer.queue.setup.follows(Rule::CopiesHaveNoDeadline)))
     }
 
-    fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {
+    fn cause(&self, range: &Range<'_>, offset: Offset, headers: Option<&[u8]>) -> Option<Cause> {
         let options = self.consumer.options();
         if let Some(deadline) = deadlines::missed_deadline(&options, headers, self.now) {
             return Some(Cause::Expired(deadline));
@@ -105,7 +105,7 @@ impl Reader<'_> {
         (history.allowed(options.max_deliveries) == Allowed::NotAgain).then_some(Cause::Deliveries(history.deliveries))
     }
 
-    fn file(&self, range: &mut Range<'_>, offset: i64, cause: Cause) -> Result<()> {
+    fn file(&self, range: &mut Range<'_>, offset: Offset, cause: Cause) -> Result<()> {
         let (Consumer { tables, queue, partition, group }, now) = (*self.consumer, self.now);
         // Even the repair of an expired message would expire again.
         let followers = match (cause, range.reading) {

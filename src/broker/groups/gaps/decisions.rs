@@ -14,7 +14,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
-use queen_core::types::{DeadLetterId, QueueNo, Timestamp};
+use queen_core::types::{DeadLetterId, Offset, QueueNo, Timestamp};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -178,7 +178,7 @@ pub fn of_discard(ids: &[DeadLetterId], cause: &str) -> Vec<String> {
 /// Returns `None` unless the dead letter blocks its key. Retention leaves such a cursor at the dead message.
 fn deleted_followers(tables: &Tables, group: &Subscription, letter: &Address) -> Option<i64> {
     let pid = group.may_have_blocked_keys().then(|| partition::by_id(tables, letter.partition_id))??.pid;
-    let trimmed = Some(segment::trimmed(tables, pid)).filter(|&offset| offset > 0)?;
+    let trimmed = Some(segment::trimmed(tables, pid)).filter(|&offset| offset > Offset::FIRST)?;
     let key = Substitutes { tables, group, pid };
     let place = blocked::place_blocked_by(key, letter.id)?;
     // If a replay has failed, it lies among the followers.

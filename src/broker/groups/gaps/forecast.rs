@@ -4,33 +4,34 @@ use crate::broker::position::progress::{Progress, StoredRange};
 use crate::broker::position::{Consumer, Position};
 use crate::pg::process::interrupts;
 use crate::tables::position::cursor::Cursor;
+use queen_core::types::Offset;
 use std::collections::BTreeSet;
 
 /// A set of offsets, as sorted ranges that do not overlap.
-pub(super) struct Offsets(Vec<(i64, i64)>);
+pub(super) struct Offsets(Vec<(Offset, Offset)>);
 
 impl Offsets {
     /// Takes the first and the last offset of each range.
-    pub fn new(ranges: impl IntoIterator<Item = (i64, i64)>) -> Self {
+    pub fn new(ranges: impl IntoIterator<Item = (Offset, Offset)>) -> Self {
         let mut ranges: Vec<_> = ranges.into_iter().filter(|(first, last)| first <= last).collect();
         ranges.sort_unstable();
         Self(ranges)
     }
 
-    fn ranges_from(&self, offset: i64) -> &[(i64, i64)] {
+    fn ranges_from(&self, offset: Offset) -> &[(Offset, Offset)] {
         &self.0[self.0.partition_point(|&(_, last)| last < offset)..]
     }
 
-    pub fn contains(&self, offset: i64) -> bool {
+    pub fn contains(&self, offset: Offset) -> bool {
         self.ranges_from(offset).first().is_some_and(|&(first, _)| first <= offset)
     }
 
-    pub fn count_up_to(&self, offset: i64) -> i64 {
+    pub fn count_up_to(&self, offset: Offset) -> i64 {
         self.0.iter().map(|&(first, last)| (last.min(offset) - first + 1).max(0)).sum()
     }
 
     pub fn count(&self) -> i64 {
-        self.count_up_to(i64::MAX)
+        self.count_up_to(Offset::MAX)
     }
 
     pub fn only_last(&self) -> Self {
@@ -58,7 +59,7 @@ pub(super) struct Forecast {
 
 impl Forecast {
     /// The seek lets the group continue behind the offset `upto`.
-    pub fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, upto: i64) -> Self {
+    pub fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, upto: Offset) -> Self {
         let cursor = progress.ordered.as_ref();
         let received = progress.unsettled.iter().filter(|_| progress.replay_at().is_none());
         let unsettled = received.map(|one| (one.first, one.last)).chain([(progress.upto + 1, stored.last)]);
@@ -67,13 +68,13 @@ impl Forecast {
         let visits = Offsets::new(unsettled.map(|(first, last)| (first.max(stored.first), last.min(stored.last))));
         let before = Pops { consumer, cursor, visits, is_ordered, is_after_seek: false };
         let after = Pops { visits: Offsets::new([(upto + 1, stored.last)]), is_after_seek: true, ..before };
-        let rows = consumer.substitutes().of_places(0..=stored.last).into_iter();
+        let rows = consumer.substitutes().of_places(Offset::FIRST..=stored.last).into_iter();
         let offsets = rows.flat_map(|one| one.replay_at.into_iter().chain([one.place]));
         let substituted = offsets.filter(|offset| (stored.first..=stored.last).contains(offset)).collect();
         Self { without_seek: before.deliveries(&substituted), with_seek: after.deliveries(&substituted) }
     }
 
-    pub fn of_new_group(stored: &StoredRange, upto: i64) -> Self {
+    pub fn of_new_group(stored: &StoredRange, upto: Offset) -> Self {
         let [without_seek, with_seek] = [stored.first, upto + 1].map(|first| Offsets::new([(first, stored.last)]));
         Self { without_seek, with_seek }
     }
@@ -91,14 +92,14 @@ struct Pops<'a> {
 
 impl Pops<'_> {
     /// `substituted` has the places and the replays of the key's substitutes.
-    fn deliveries(&self, substituted: &BTreeSet<i64>) -> Offsets {
+    fn deliveries(&self, substituted: &BTreeSet<Offset>) -> Offsets {
         let singles = substituted.iter().map(|&offset| (offset, offset));
         let plain = self.visits.without(&Offsets::new(singles.clone())).0.into_iter();
         let own = plain.flat_map(|(first, last)| self.consumer.foreign_replays().cut_out(first, last));
         Offsets::new(own.chain(singles.filter(|&(offset, _)| self.delivers(offset))))
     }
 
-    fn delivers(&self, offset: i64) -> bool {
+    fn delivers(&self, offset: Offset) -> bool {
         interrupts::check();
         let key = self.consumer.substitutes();
         let is_unfinished = self.cursor.is_some_and(|cursor| cursor.replay_at == Some(offset));
@@ -113,12 +114,12 @@ impl Pops<'_> {
         }
     }
 
-    fn reads(&self, place: i64) -> bool {
+    fn reads(&self, place: Offset) -> bool {
         self.visits.contains(place) && (self.is_after_seek || self.consumer.substitutes().reserved_for(place).is_none())
     }
 
     /// The replay for which the key waits overrules an earlier discard.
-    fn occupant(&self, place: i64) -> Option<i64> {
+    fn occupant(&self, place: Offset) -> Option<Offset> {
         let key = self.consumer.substitutes();
         let blocking = self.cursor.filter(|cursor| cursor.committed == place).and_then(|cursor| cursor.blocked_by);
         let awaited = blocking.or_else(|| key.reserved_for(place));

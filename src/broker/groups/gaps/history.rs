@@ -22,7 +22,7 @@ impl History {
             interrupts::check();
             let range = StoredRange::read(tables, partition.pid);
             history.stored += (range.last + 1 - range.first).max(0);
-            history.deleted += range.first;
+            history.deleted += range.first.messages_before();
         }
         // Read last, so that a partition which is removed meanwhile cannot hide a gap.
         history.deleted += removed_messages::of_queue(tables, qid);

@@ -69,7 +69,7 @@ fn describe_deleted(
 ) -> Option<String> {
     let wants_all = queue::created_at(tables, queue.qid).is_some_and(|at| time <= at);
     let is_beyond_retention = time < Lifetime::of_messages(queue).limit_at(clock::now());
-    let at_most = only.map_or(i64::MAX, |partition| StoredRange::read(tables, partition.pid).first);
+    let at_most = only.map_or(i64::MAX, |partition| StoredRange::read(tables, partition.pid).first.messages_before());
     if at_most == 0 || !(wants_all || is_beyond_retention || of_younger > 0) {
         return None;
     }
@@ -128,7 +128,7 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
                 dead_letter_state::count_open(tables, partition.id, group_name, |offset| with_seek.contains(offset));
         }
         if matches!(target, Target::Time(time) if time <= partition.created_at) {
-            deleted += stored.first;
+            deleted += stored.first.messages_before();
         }
     };
     if let Some(partition) = only {

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
-use queen_core::types::{PartitionNo, TenantId, Timestamp};
+use queen_core::types::{Offset, PartitionNo, TenantId, Timestamp};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -32,7 +32,7 @@ pub fn newest_first(
         }
         let Some((_, mut reader)) = readers.pop_last() else { break };
         let progress = &reader.progress;
-        let mut offsets: Vec<i64> = (reader.segment.base..=reader.segment.end).rev().collect();
+        let mut offsets: Vec<Offset> = reader.segment.base.through(reader.segment.end).rev().collect();
         match filter.status {
             Some(MessageStatus::DeadLetter) if !progress.has_dead_letters => continue,
             Some(MessageStatus::DeadLetter) => {
@@ -90,7 +90,7 @@ struct BackwardReader<'a> {
     partition: Partition,
     progress: PartitionProgress<'a>,
     /// Offsets of all dead letters of the partition, or `None` until this reader first needs them.
-    dead_letters: Option<HashSet<i64>>,
+    dead_letters: Option<HashSet<Offset>>,
     segment: segment::Head,
 }
 

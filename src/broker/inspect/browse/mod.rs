@@ -21,13 +21,13 @@ pub use filter::MessageFilter;
 pub use list::newest_first;
 use queen_core::list_place::ListPlace;
 use queen_core::segment::Frame;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{Offset, PartitionId, TenantId};
 
 pub struct StoredMessage<'a> {
     pub queue: &'a Queue,
     pub partition: &'a Partition,
     pub segment: &'a Stored,
-    pub offset: i64,
+    pub offset: Offset,
     pub frame: &'a Frame<'a>,
     pub transaction_id: &'a str,
     pub status: MessageStatus,
@@ -50,7 +50,7 @@ impl Source<'_> {
     fn visit<T>(
         &self,
         segment: &Stored,
-        offset: i64,
+        offset: Offset,
         frame: &Frame<'_>,
         visit: impl FnOnce(&StoredMessage<'_>) -> T,
     ) -> T {
@@ -85,7 +85,7 @@ pub fn in_order(
     tables: &Tables,
     tenant: TenantId,
     partition_id: PartitionId,
-    from_offset: i64,
+    from_offset: Offset,
     max_rows: usize,
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {
@@ -99,7 +99,7 @@ pub fn in_order(
         return Ok(());
     }
     let mut unflushed = Unflushed::default();
-    overlap::walk(tables, partition.pid, from, i64::MAX, |segment| {
+    overlap::walk(tables, partition.pid, from, Offset::MAX, |segment| {
         if !caller.sees(segment.origin) {
             return Ok(false);
         }
@@ -121,7 +121,7 @@ pub fn in_order(
 pub fn at(
     tables: &Tables,
     tenant: TenantId,
-    addresses: &[(PartitionId, i64)],
+    addresses: &[(PartitionId, Offset)],
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {
     let mut addresses = addresses.to_vec();

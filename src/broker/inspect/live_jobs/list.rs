@@ -10,7 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
-use queen_core::types::{GroupNo, MessageId, PartitionId, Timestamp};
+use queen_core::types::{GroupNo, MessageId, Offset, PartitionId, Timestamp};
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -23,7 +23,7 @@ pub struct Job {
     pub group: Option<String>,
     pub partition: String,
     /// Partition id and offset.
-    pub address: Option<(PartitionId, i64)>,
+    pub address: Option<(PartitionId, Offset)>,
     /// `None` for a scheduled job.
     pub span: Option<Span>,
     pub message_id: MessageId,
@@ -101,7 +101,7 @@ impl List {
     ) -> Result<bool> {
         let gid = place.group.map_or(GroupNo::NONE, |group| group.gid);
         let at = |offset| JobCursor::of_stored(state, rank, place.partition.pid, gid, offset);
-        let end = at(spans.last().map_or(i64::MAX, |span| span.delivery.last));
+        let end = at(spans.last().map_or(Offset::MAX, |span| span.delivery.last));
         spans.retain(|span| span.state == state && Some(at(span.delivery.last)) > self.cursor);
         if let Some((span, cursor)) = spans.first_mut().zip(self.cursor)
             && at(span.delivery.first) <= cursor

@@ -19,7 +19,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::segment::Frame;
-use queen_core::types::{MessageId, PartitionNo, QueueNo, TenantId, Timestamp};
+use queen_core::types::{MessageId, Offset, PartitionNo, QueueNo, TenantId, Timestamp};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -56,7 +56,7 @@ pub struct Place<'a> {
 
 pub struct StoredJob<'a> {
     pub span: &'a Span,
-    pub offset: i64,
+    pub offset: Offset,
     pub is_match: bool,
     frame: Option<&'a Frame<'a>>,
 }
@@ -128,7 +128,10 @@ impl<'a> Search<'a> {
                 };
                 let mut readers: Vec<_> = groups.iter().filter_map(of_group).collect();
                 if readers.is_empty() {
-                    readers.push((None, includes_unread.then(|| Span::waiting(0, i64::MAX)).into_iter().collect()));
+                    readers.push((
+                        None,
+                        includes_unread.then(|| Span::waiting(Offset::FIRST, Offset::MAX)).into_iter().collect(),
+                    ));
                 }
                 for (group, mut spans) in readers {
                     spans.retain(|span| self.filter.has_state(span.state));
@@ -184,7 +187,7 @@ impl<'a> Search<'a> {
                 let stored = is_read.then(load);
                 let opened = stored.as_ref().map(|stored| stored.open().map(|opened| (stored, opened))).transpose()?;
                 for span in inside {
-                    for offset in span.delivery.first.max(head.base)..=span.delivery.last.min(head.end) {
+                    for offset in span.delivery.first.max(head.base).through(span.delivery.last.min(head.end)) {
                         let index = (offset - head.base) as usize;
                         let frame =
                             opened.as_ref().map(|(stored, opened)| stored.frame_of(opened, index)).transpose()?;
@@ -248,7 +251,7 @@ impl<'a> Search<'a> {
         (queue, listed.payload.as_deref().map_or_else(|| long().into(), Cow::from))
     }
 
-    fn matches_frame(&self, place: Place<'_>, span: &Span, offset: i64, frame: &Frame<'_>) -> Result<bool> {
+    fn matches_frame(&self, place: Place<'_>, span: &Span, offset: Offset, frame: &Frame<'_>) -> Result<bool> {
         let failed_as = || failed_attempt::of_delivery(self.tables, &span.delivery, offset)?.job;
         Ok(self.filter.matches_headers(frame.headers.and_then(|headers| std::str::from_utf8(headers).ok()))
             && (!self.filter.reads_payload()

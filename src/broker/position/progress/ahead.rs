@@ -5,11 +5,12 @@ use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::{Consumer, Position, ordered};
 use crate::pg::process::clock;
 use crate::tables::position::cursor::Cursor;
+use queen_core::types::Offset;
 
 impl Consumer<'_> {
     /// Returns the state of a replay that the group does not get at its own offset. This reads the position anew, because a pop may have
     /// taken the replay just now. One that changes again meanwhile counts as unreceived, from which nothing follows for good.
-    pub(super) fn state_of_passed(&self, offset: i64) -> State {
+    pub(super) fn state_of_passed(&self, offset: Offset) -> State {
         match self.replay_state(offset) {
             Some(ReplayState::Settled | ReplayState::Superseded) => State::Settled,
             Some(ReplayState::Current) => match self.position() {
@@ -24,14 +25,14 @@ impl Consumer<'_> {
     }
 
     /// Returns the offsets behind `upto` that became dead letters together with an earlier one, in their order.
-    pub fn dead_ahead(&self, upto: i64) -> Vec<i64> {
-        let ahead = self.substitutes().of_places(upto + 1..=i64::MAX).into_iter();
+    pub fn dead_ahead(&self, upto: Offset) -> Vec<Offset> {
+        let ahead = self.substitutes().of_places(upto + 1..=Offset::MAX).into_iter();
         ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect()
     }
 
     /// Returns the offsets behind `upto` that the group may have settled out of turn.
-    pub fn out_of_turn(&self, upto: i64) -> Vec<i64> {
-        let replays = self.substitutes().of_replays(upto + 1..=i64::MAX).into_iter();
+    pub fn out_of_turn(&self, upto: Offset) -> Vec<Offset> {
+        let replays = self.substitutes().of_replays(upto + 1..=Offset::MAX).into_iter();
         replays.filter_map(|one| one.replay_at).chain(self.dead_ahead(upto)).collect()
     }
 

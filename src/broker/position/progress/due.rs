@@ -3,7 +3,7 @@
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::tables::storage::segment;
-use queen_core::types::{Micros, Timestamp};
+use queen_core::types::{Micros, Offset, Timestamp};
 use std::ops::RangeInclusive;
 
 /// The pending messages of a group in one partition.
@@ -12,7 +12,7 @@ pub struct Due {
     /// Number of messages whose time has come.
     pub messages: i64,
     /// The first of them that has been due since it was stored, apart from the queue's delay.
-    pub first: Option<i64>,
+    pub first: Option<Offset>,
     /// When the first of the others became due again, after a pause or a lease.
     pub again_since: Option<Timestamp>,
     /// Number of messages in a pause.
@@ -34,7 +34,7 @@ impl Due {
         consumer: &Consumer<'_>,
         progress: &Progress,
         stored: &StoredRange,
-        count_foreign: impl Fn(RangeInclusive<i64>) -> i64,
+        count_foreign: impl Fn(RangeInclusive<Offset>) -> i64,
         now: Timestamp,
     ) -> Self {
         let Consumer { tables, queue, .. } = *consumer;

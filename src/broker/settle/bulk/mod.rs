@@ -23,7 +23,7 @@ use give_up::GiveUp;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
-use queen_core::types::{MessageId, PartitionNo, QueueNo};
+use queen_core::types::{MessageId, Offset, PartitionNo, QueueNo};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -160,7 +160,7 @@ impl Bulk<'_> {
         }
     }
 
-    fn change_stored(&self, place: Place<'_>, offsets: &[i64], actor: &str) -> Result<usize> {
+    fn change_stored(&self, place: Place<'_>, offsets: &[Offset], actor: &str) -> Result<usize> {
         let (tables, Place { queue, partition, group }) = (self.search.tables, place);
         let created = if group.is_none() { subscribe::for_cancel(tables, queue, QUEUE_MODE)? } else { None };
         let Some(group) = group.or(created.as_ref()) else { return Ok(0) };

@@ -14,8 +14,14 @@ use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::Offset;
 
-pub fn cancel(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveState) -> bool, actor: &str) -> usize {
+pub fn cancel(
+    consumer: &Consumer<'_>,
+    offsets: &[Offset],
+    is_wanted: impl Fn(LiveState) -> bool,
+    actor: &str,
+) -> usize {
     if !consumer.is_parallel() {
         return 0;
     }
@@ -30,7 +36,11 @@ pub fn cancel(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveS
 /// Settles messages of a parallel partition, and returns them with their counts. The caller records their outcomes.
 ///
 /// Pops of the partition wait meanwhile, so no message begins to run after the check of its state.
-pub(super) fn settle(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveState) -> bool) -> Vec<Delivery> {
+pub(super) fn settle(
+    consumer: &Consumer<'_>,
+    offsets: &[Offset],
+    is_wanted: impl Fn(LiveState) -> bool,
+) -> Vec<Delivery> {
     let Some(mut held) = HeldReceived::lock(consumer, IfLocked::Skip) else { return Vec::new() };
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let unreceived = if is_wanted(LiveState::Waiting) { take_unreceived(&mut held, offsets) } else { Vec::new() };
@@ -40,7 +50,7 @@ pub(super) fn settle(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl F
     for (first, last) in unreceived {
         let size = 1 + (last - first) / MAX_EARLIER_ROWS;
         let part = |first| Delivery::new(gid, pid, clock::now(), first, last.min(first + size - 1));
-        deliveries.extend((first..=last).step_by(size as usize).map(part));
+        deliveries.extend(first.through(last).step_by(size as usize).map(part));
     }
     let mut settled = Vec::new();
     for delivery in &deliveries {
@@ -53,7 +63,7 @@ pub(super) fn settle(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl F
 }
 
 /// Takes the offsets that no pop has, together with the unread ones before them. Returns the taken ranges.
-fn take_unreceived(held: &mut HeldReceived<'_>, offsets: &[i64]) -> Vec<(i64, i64)> {
+fn take_unreceived(held: &mut HeldReceived<'_>, offsets: &[Offset]) -> Vec<(Offset, Offset)> {
     let mut taken = Vec::new();
     for &(first, last) in &held.rolled_back {
         if let Some(&last) = between(offsets, first, last).last() {
@@ -68,7 +78,7 @@ fn take_unreceived(held: &mut HeldReceived<'_>, offsets: &[i64]) -> Vec<(i64, i6
     taken
 }
 
-pub(super) fn end_pauses(consumer: &Consumer<'_>, offsets: &[i64]) -> usize {
+pub(super) fn end_pauses(consumer: &Consumer<'_>, offsets: &[Offset]) -> usize {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     if let &[offset] = offsets
         && let Some(before) = consumer.lock_pause_up_to(offset)
@@ -93,7 +103,7 @@ pub(super) fn end_pauses(consumer: &Consumer<'_>, offsets: &[i64]) -> usize {
 
 /// Stores a delivery without the offsets, and returns those that it had. Leaves one that is locked. The caller writes one
 /// hint for all rests that are due.
-fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [i64]) -> &'o [i64] {
+fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [Offset]) -> &'o [Offset] {
     interrupts::check();
     let (tables, inside) = (consumer.tables, between(offsets, delivery.first, delivery.last));
     if (inside.is_empty() && delivery.tid.is_some()) || delivery::lock(tables, delivery, IfLocked::Skip) != Lock::Held {
@@ -120,19 +130,19 @@ fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [i64]
 }
 
 /// Wakes the flows that sleep until the retry pauses of these messages end.
-fn wake_flows(consumer: &Consumer<'_>, offsets: &[i64]) {
-    let id_at = |&offset: &i64| {
+fn wake_flows(consumer: &Consumer<'_>, offsets: &[Offset]) {
+    let id_at = |&offset: &Offset| {
         let stored = segment::holding(consumer.tables, consumer.partition.pid, offset)?;
         stored.parse().ok()?.id((offset - stored.base) as usize)
     };
     flow_wait::wake_for(consumer.queue.tenant, &consumer.queue.name, offsets.iter().filter_map(id_at));
 }
 
-fn between(offsets: &[i64], first: i64, last: i64) -> &[i64] {
+fn between(offsets: &[Offset], first: Offset, last: Offset) -> &[Offset] {
     let from = &offsets[offsets.partition_point(|&offset| offset < first)..];
     &from[..from.partition_point(|&offset| offset <= last)]
 }
 
-fn runs(offsets: &[i64]) -> impl Iterator<Item = &[i64]> {
-    offsets.chunk_by(|one, next| one + 1 == *next)
+fn runs(offsets: &[Offset]) -> impl Iterator<Item = &[Offset]> {
+    offsets.chunk_by(|one, next| *one + 1 == *next)
 }

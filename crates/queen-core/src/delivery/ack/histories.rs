@@ -2,7 +2,7 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Release, Retry};
 use super::*;
-use crate::types::{LeaseId, Micros, Timestamp};
+use crate::types::{LeaseId, Micros, Offset, Timestamp};
 use proptest::prelude::*;
 
 const NOW: Timestamp = Timestamp::new(1_000);
@@ -15,7 +15,7 @@ fn reference(
     lease_id: Option<LeaseId>,
     acks: &[Acknowledgment],
     policy: &FailurePolicy,
-) -> (Cursor, Option<i64>, Vec<AckResult>, i32) {
+) -> (Cursor, Option<Offset>, Vec<AckResult>, i32) {
     let lease = cursor.lease.clone();
     let is_active = lease.as_ref().is_some_and(|l| l.expires_at > NOW);
     let mut results = vec![AckResult::default(); acks.len()];
@@ -48,7 +48,7 @@ fn reference(
     let mut final_failure = None;
     let mut dead_letter = None;
     let mut earlier_failures = cursor.retries;
-    for at in cursor.committed + 1..=end {
+    for at in (cursor.committed + 1).through(end) {
         let reports = |status| acks.contains(&Acknowledgment { position: AckedOffset::At(at), status });
         if reports(DeadLetter) || reports(NonRetryable) || reports(Failed) || reports(Retry) || reports(Release) {
             if may_report_failures {
@@ -81,7 +81,8 @@ fn reference(
             && result.success
             && (cursor.committed + 1..=next.committed).contains(&at)
         {
-            result.settled = 1 + (cursor.committed + 1..at).rev().take_while(|&below| !is_named(below)).count() as i64;
+            result.settled =
+                1 + (cursor.committed + 1).through(at - 1).rev().take_while(|&below| !is_named(below)).count() as i64;
         }
         result.lease_released = result.success && lease.is_some() && next.lease.is_none();
         if final_failure.is_some_and(|at| ack.position == AckedOffset::At(at)) {
@@ -101,7 +102,7 @@ fn any_counting() -> impl Strategy<Value = Counting> {
 }
 
 fn any_acknowledgment() -> impl Strategy<Value = Acknowledgment> {
-    let position = prop_oneof![12 => (-1i64..12).prop_map(AckedOffset::At), 1 => Just(AckedOffset::NotFound)];
+    let position = prop_oneof![12 => (-1i64..12).prop_map(|at| AckedOffset::At(Offset::new(at))), 1 => Just(AckedOffset::NotFound)];
     (position, any_status()).prop_map(|(position, status)| Acknowledgment { position, status })
 }
 
@@ -132,7 +133,7 @@ proptest! {
         counting in any_counting(),
     ) {
         let policy = FailurePolicy { retry_limit, dead_letter, conflating: false, counting, narrowing: None };
-        let mut cursor = Cursor { committed: -1, lease: None, retries: 0 };
+        let mut cursor = Cursor { committed: Offset::new(-1), lease: None, retries: 0 };
         for step in steps {
             match step {
                 Step::Pop { size, lease_expired } => {
@@ -146,7 +147,7 @@ proptest! {
                     // Convert the random offsets, which are relative to the cursor.
                     for ack in &mut acks {
                         if let AckedOffset::At(at) = &mut ack.position {
-                            *at += cursor.committed - 2;
+                            *at += cursor.committed.raw() - 2;
                         }
                     }
                     let settled = settle(&cursor, lease_id, NOW, &acks, &policy);
@@ -169,12 +170,12 @@ proptest! {
         committed in any::<i64>(), end in any::<i64>(), at in any::<i64>(), now in any::<i64>(),
         retries in any::<i32>(), retry_limit in any::<i32>(), status in any_status(), counting in any_counting(),
     ) {
-        let lease = Some(Lease { id: LEASE_ID, batch_end: end, expires_at: Timestamp::MAX });
+        let lease = Some(Lease { id: LEASE_ID, batch_end: Offset::new(end), expires_at: Timestamp::MAX });
         let narrowing = Narrowing::of(&crate::options::QueueOptions::default(), counting, false);
         let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting, narrowing };
-        let cursor = Cursor { committed, lease, retries };
-        let ack = Acknowledgment { position: AckedOffset::At(at), status };
+        let cursor = Cursor { committed: Offset::new(committed), lease, retries };
+        let ack = Acknowledgment { position: AckedOffset::At(Offset::new(at)), status };
         let settled = settle(&cursor, Some(LEASE_ID), Timestamp::new(now), &[ack], &policy);
-        prop_assert!(settled.cursor.committed >= committed);
+        prop_assert!(settled.cursor.committed >= Offset::new(committed));
     }
 }

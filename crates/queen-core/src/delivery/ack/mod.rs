@@ -5,7 +5,7 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
-use crate::types::{LeaseId, Micros, Timestamp};
+use crate::types::{LeaseId, Micros, Offset, Timestamp};
 pub use counting::{Counting, RetryRequest, Subscribers};
 use narrowing::{Clue, FailedLease};
 pub use narrowing::{Elsewhere, Narrowing, NextLease};
@@ -107,7 +107,7 @@ impl Status {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cursor {
     /// All messages up to and including this offset are settled. -1 if no message is settled.
-    pub committed: i64,
+    pub committed: Offset,
     /// The last lease of the group, which may have expired.
     pub lease: Option<Lease>,
     /// Number of counted failures of the next message, or of its batch: see [`Counting`].
@@ -120,7 +120,7 @@ pub struct Lease {
     /// Id of the lease. No two leases have the same id.
     pub id: LeaseId,
     /// Last offset of the leased batch.
-    pub batch_end: i64,
+    pub batch_end: Offset,
     /// Time at which the lease expires, in microseconds since the Unix epoch.
     pub expires_at: Timestamp,
 }
@@ -149,7 +149,7 @@ pub enum AckedOffset {
     /// If several messages have the acknowledged transaction id, this is the first of them in the lease or, without a
     /// lease, the first one after the cursor. A settled message is used only if no other message has the transaction
     /// id.
-    At(i64),
+    At(Offset),
     /// No stored message has the acknowledged transaction id.
     NotFound,
 }
@@ -194,11 +194,11 @@ pub struct Settlement {
     /// Whether the call has counted a failure, so that the messages are delivered again, possibly after a pause.
     pub failure_counted: bool,
     /// The offsets for which this delivery does not count. They reach to the end of the lease.
-    pub uncounted: Option<RangeInclusive<i64>>,
+    pub uncounted: Option<RangeInclusive<Offset>>,
     /// The message that a free retry has given back, or the release of a conflating group.
     pub returned: Option<Returned>,
     /// Offset of the message that the caller must store as a dead letter, or `None` if no message became a dead letter.
-    pub dead_letter: Option<i64>,
+    pub dead_letter: Option<Offset>,
     /// How often the message in `dead_letter` had failed before its last failure. 0 if there is no dead letter.
     pub dead_letter_retries: i32,
     /// Whether these are the failures of an earlier message, although each message has its own.
@@ -307,19 +307,19 @@ pub fn settle(
     };
 
     let conflated = conflated(cursor, &outcome.cursor, policy);
-    let mut offsets: Vec<i64> = acks.iter().filter_map(offset).collect();
+    let mut offsets: Vec<Offset> = acks.iter().filter_map(offset).collect();
     offsets.sort_unstable();
     // Returns how many messages the acknowledgment at `at` settles: all after the previously acknowledged message, or
     // after the cursor.
-    let settled_by = |at: i64| {
+    let settled_by = |at: Offset| {
         if at > outcome.cursor.committed {
             return 0;
         }
         let before = offsets.partition_point(|&other| other < at);
-        at.saturating_sub(if before > 0 { offsets[before - 1] } else { cursor.committed })
+        at.saturating_since(if before > 0 { offsets[before - 1] } else { cursor.committed })
     };
     // Compare offsets instead of acknowledgments, so that all acknowledgments of one message have the same result.
-    let has_final_failure = |at: Option<i64>| at.is_some() && at == outcome.final_failure;
+    let has_final_failure = |at: Option<Offset>| at.is_some() && at == outcome.final_failure;
     let results = acks.iter().map(|ack| {
         let at = offset(ack);
         let mut result = result_without_effects(cursor, ack, at, caller);
@@ -348,7 +348,7 @@ pub fn settle(
 }
 
 /// Returns the lowest offset that the call does not complete, with the status that counts for it. That one ends the lease.
-pub fn first_failure(cursor: &Cursor, acks: &[Acknowledgment]) -> Option<(i64, Status)> {
+pub fn first_failure(cursor: &Cursor, acks: &[Acknowledgment]) -> Option<(Offset, Status)> {
     Window::of(cursor)
         .reports(acks)
         .filter(|(_, status)| *status != Status::Completed)
@@ -373,7 +373,7 @@ impl Settlement {
 
     /// Ends the count of failures if the call has settled their message, which is at `failing`. [`settle`] cannot tell that
     /// for a conflating group whose lease has ended.
-    pub fn end_failures_of(&mut self, failing: i64, policy: &FailurePolicy) {
+    pub fn end_failures_of(&mut self, failing: Offset, policy: &FailurePolicy) {
         if policy.conflating && policy.counting == Counting::PerMessage && self.cursor.committed >= failing {
             self.cursor.retries = 0;
         }
@@ -415,7 +415,7 @@ impl Settlement {
 
 /// If a conflating group has settled its lease, returns the last offset of the lease and the number of messages before
 /// this offset.
-fn conflated(before: &Cursor, after: &Cursor, policy: &FailurePolicy) -> Option<(i64, i64)> {
+fn conflated(before: &Cursor, after: &Cursor, policy: &FailurePolicy) -> Option<(Offset, i64)> {
     let lease = before.lease.as_ref().filter(|_| policy.conflating)?;
     (after.committed >= lease.batch_end).then(|| (lease.batch_end, lease.batch_end - before.committed - 1))
 }
@@ -423,18 +423,18 @@ fn conflated(before: &Cursor, after: &Cursor, policy: &FailurePolicy) -> Option<
 /// The offsets of the messages that can be acknowledged: all after `after`, up to and including `through`.
 #[derive(Clone, Copy)]
 struct Window {
-    after: i64,
-    through: i64,
+    after: Offset,
+    through: Offset,
 }
 
 impl Window {
     /// Returns the leased offsets, even if the lease has expired. If there is no lease, returns all unsettled offsets.
     fn of(cursor: &Cursor) -> Self {
-        let through = cursor.lease.as_ref().map_or(i64::MAX, |lease| lease.batch_end);
+        let through = cursor.lease.as_ref().map_or(Offset::MAX, |lease| lease.batch_end);
         Self { after: cursor.committed, through }
     }
 
-    fn offset_of(self, ack: &Acknowledgment) -> Option<i64> {
+    fn offset_of(self, ack: &Acknowledgment) -> Option<Offset> {
         match ack.position {
             AckedOffset::At(offset) if offset > self.after && offset <= self.through => Some(offset),
             _ => None,
@@ -442,7 +442,7 @@ impl Window {
     }
 
     /// Returns offset and status of each acknowledgment in the window.
-    fn reports(self, acks: &[Acknowledgment]) -> impl Iterator<Item = (i64, Status)> + Clone {
+    fn reports(self, acks: &[Acknowledgment]) -> impl Iterator<Item = (Offset, Status)> + Clone {
         acks.iter().filter_map(move |ack| Some((self.offset_of(ack)?, ack.status)))
     }
 }
@@ -452,14 +452,14 @@ struct Outcome {
     cursor: Cursor,
     lease_released: bool,
     /// Offset of the message that becomes a dead letter or is dropped.
-    final_failure: Option<i64>,
+    final_failure: Option<Offset>,
     is_dead_letter: bool,
 }
 
 impl Outcome {
     /// Computes the effect on the cursor. `completed` is the highest completed offset, or the cursor's offset if no
     /// message was completed. `failures` are those of the message behind it. `failure` is the lowest failed offset with its verdict.
-    fn new(cursor: &Cursor, completed: i64, failures: i32, failure: Option<(i64, Verdict)>) -> Self {
+    fn new(cursor: &Cursor, completed: Offset, failures: i32, failure: Option<(Offset, Verdict)>) -> Self {
         let release = |committed, retries| Self {
             cursor: Cursor { committed, lease: None, retries },
             lease_released: true,
@@ -488,7 +488,7 @@ impl Outcome {
 
 /// Returns the result of an acknowledgment with the fields `success`, `error` and `noop`. `at` is the offset of the
 /// message if it can be acknowledged.
-fn result_without_effects(cursor: &Cursor, ack: &Acknowledgment, at: Option<i64>, caller: Caller) -> AckResult {
+fn result_without_effects(cursor: &Cursor, ack: &Acknowledgment, at: Option<Offset>, caller: Caller) -> AckResult {
     let error = |text| AckResult { error: Some(text), ..AckResult::default() };
     let success = AckResult { success: true, ..AckResult::default() };
     let is_completed = ack.status == Status::Completed;

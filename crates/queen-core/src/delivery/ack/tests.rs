@@ -2,7 +2,7 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Retry};
 use super::*;
-use crate::types::{LeaseId, Timestamp};
+use crate::types::{LeaseId, Offset, Timestamp};
 
 const NOW: i64 = 1_000;
 const LEASE_ID: u128 = 77;
@@ -23,27 +23,27 @@ const DROPPING: FailurePolicy = FailurePolicy {
 
 /// A cursor at offset 0 with an active lease of the messages 1 to 3.
 fn leased(retries: i32) -> Cursor {
-    let lease = Lease { id: LeaseId::new(LEASE_ID), batch_end: 3, expires_at: Timestamp::new(NOW + 1) };
-    Cursor { committed: 0, lease: Some(lease), retries }
+    let lease = Lease { id: LeaseId::new(LEASE_ID), batch_end: Offset::new(3), expires_at: Timestamp::new(NOW + 1) };
+    Cursor { committed: Offset::new(0), lease: Some(lease), retries }
 }
 
 /// Does the same as [`leased`], but the lease has expired.
 fn expired(retries: i32) -> Cursor {
-    let lease = Lease { id: LeaseId::new(LEASE_ID), batch_end: 3, expires_at: Timestamp::new(NOW) };
-    Cursor { committed: 0, lease: Some(lease), retries }
+    let lease = Lease { id: LeaseId::new(LEASE_ID), batch_end: Offset::new(3), expires_at: Timestamp::new(NOW) };
+    Cursor { committed: Offset::new(0), lease: Some(lease), retries }
 }
 
 /// A cursor at offset 0 without a lease.
 fn unleased(retries: i32) -> Cursor {
-    Cursor { committed: 0, lease: None, retries }
+    Cursor { committed: Offset::new(0), lease: None, retries }
 }
 
-fn acknowledgment(offset: i64, status: Status) -> Acknowledgment {
+fn acknowledgment(offset: Offset, status: Status) -> Acknowledgment {
     Acknowledgment { position: AckedOffset::At(offset), status }
 }
 
 fn ack(cursor: &Cursor, lease_id: Option<LeaseId>, items: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
-    let items: Vec<_> = items.iter().map(|(offset, status)| acknowledgment(*offset, *status)).collect();
+    let items: Vec<_> = items.iter().map(|(offset, status)| acknowledgment(Offset::new(*offset), *status)).collect();
     settle(cursor, lease_id, Timestamp::new(NOW), &items, &policy)
 }
 
@@ -115,14 +115,14 @@ fn lease_has_expired_at_its_expiry_time() {
 #[test]
 fn completing_the_last_message_completes_the_batch_and_ends_the_lease() {
     let settled = ack(&leased(2), Some(LeaseId::new(LEASE_ID)), &[(3, Completed)], POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 3, lease: None, retries: 0 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(3), lease: None, retries: 0 });
     assert!(settled.cursor_changed && settled.results[0].lease_released);
 }
 
 #[test]
 fn partial_completion_keeps_the_lease_and_its_failures() {
     let settled = ack(&leased(2), Some(LeaseId::new(LEASE_ID)), &[(2, Completed), (1, Completed)], POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 2, ..leased(2) });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(2), ..leased(2) });
     assert!(settled.cursor_changed);
     assert!(settled.results.iter().all(|r| r.success && !r.lease_released));
 }
@@ -153,7 +153,7 @@ fn unknown_messages_and_those_outside_the_lease_are_unresolvable() {
         &leased(0),
         Some(LeaseId::new(LEASE_ID)),
         Timestamp::new(NOW),
-        &[not_found, acknowledgment(4, Completed)],
+        &[not_found, acknowledgment(Offset::new(4), Completed)],
         &POLICY,
     );
     assert_eq!(errors(&settled), [Some(UNRESOLVABLE); 2]);
@@ -163,11 +163,11 @@ fn unknown_messages_and_those_outside_the_lease_are_unresolvable() {
         &leased(0),
         Some(LeaseId::new(LEASE_ID)),
         Timestamp::new(NOW),
-        &[failed, acknowledgment(1, Completed)],
+        &[failed, acknowledgment(Offset::new(1), Completed)],
         &POLICY,
     );
     assert_eq!(errors(&settled), [Some(UNRESOLVABLE), None]);
-    assert_eq!(settled.cursor.committed, 1);
+    assert_eq!(settled.cursor.committed, Offset::new(1));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn completions_above_a_failure_have_no_effect() {
 fn failure_counts_once_and_keeps_completions_before_it() {
     let items = [(3, Completed), (2, Failed), (1, Completed)];
     let settled = ack(&leased(1), Some(LeaseId::new(LEASE_ID)), &items, POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 1, lease: None, retries: 2 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), lease: None, retries: 2 });
     assert!(settled.results.iter().all(|r| r.lease_released && !r.dlq && !r.dropped));
 }
 
@@ -191,13 +191,13 @@ fn failure_beyond_the_retry_limit_creates_a_dead_letter() {
     let mut retries = 0;
     for _ in 0..3 {
         let settled = ack(&leased(retries), Some(LeaseId::new(LEASE_ID)), &[(1, Failed)], POLICY);
-        assert_eq!((settled.dead_letter, settled.cursor.committed), (None, 0));
+        assert_eq!((settled.dead_letter, settled.cursor.committed), (None, Offset::FIRST));
         retries = settled.cursor.retries;
     }
     let settled = ack(&leased(retries), Some(LeaseId::new(LEASE_ID)), &[(1, Failed)], POLICY);
-    assert_eq!(settled.dead_letter, Some(1));
+    assert_eq!(settled.dead_letter, Some(Offset::new(1)));
     assert_eq!(settled.dead_letter_retries, 3);
-    assert_eq!(settled.cursor, Cursor { committed: 1, lease: None, retries: 0 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), lease: None, retries: 0 });
     assert!(settled.results[0].dlq && !settled.results[0].dropped);
 }
 
@@ -205,7 +205,7 @@ fn failure_beyond_the_retry_limit_creates_a_dead_letter() {
 fn first_failure_is_final_if_the_retry_limit_is_zero() {
     let policy = FailurePolicy { retry_limit: 0, ..POLICY };
     let settled = ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Failed)], policy);
-    assert_eq!((settled.dead_letter, settled.dead_letter_retries), (Some(1), 0));
+    assert_eq!((settled.dead_letter, settled.dead_letter_retries), (Some(Offset::new(1)), 0));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn exhausted_message_is_dropped_if_dead_lettering_is_off() {
     let items = [(1, Completed), (2, Failed), (3, Completed)];
     let settled = ack(&leased(3), Some(LeaseId::new(LEASE_ID)), &items, DROPPING);
     assert_eq!(settled.dead_letter, None);
-    assert_eq!(settled.cursor, Cursor { committed: 2, lease: None, retries: 0 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(2), lease: None, retries: 0 });
     let dropped: Vec<_> = settled.results.iter().map(|r| r.dropped).collect();
     assert_eq!(dropped, [false, true, false]);
     assert!(settled.results.iter().all(|r| r.success && r.lease_released && !r.dlq));
@@ -222,17 +222,20 @@ fn exhausted_message_is_dropped_if_dead_lettering_is_off() {
 #[test]
 fn dlq_creates_a_dead_letter_even_if_dead_lettering_is_off() {
     let settled = ack(&leased(1), Some(LeaseId::new(LEASE_ID)), &[(2, DeadLetter)], DROPPING);
-    assert_eq!((settled.dead_letter, settled.dead_letter_retries), (Some(2), 1));
+    assert_eq!((settled.dead_letter, settled.dead_letter_retries), (Some(Offset::new(2)), 1));
     // Message 1 is not named, so it is completed with message 2.
-    assert_eq!(settled.cursor, Cursor { committed: 2, lease: None, retries: 0 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(2), lease: None, retries: 0 });
 }
 
 #[test]
 fn non_retryable_failure_is_final_despite_remaining_retries() {
     let settled =
         ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Completed), (2, NonRetryable), (3, Completed)], POLICY);
-    assert_eq!((settled.dead_letter, settled.dead_letter_retries, settled.failure_counted), (Some(2), 0, false));
-    assert_eq!(settled.cursor, Cursor { committed: 2, lease: None, retries: 0 });
+    assert_eq!(
+        (settled.dead_letter, settled.dead_letter_retries, settled.failure_counted),
+        (Some(Offset::new(2)), 0, false)
+    );
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(2), lease: None, retries: 0 });
     assert_eq!(settled.results.iter().map(|r| r.dlq).collect::<Vec<_>>(), [false, true, false]);
     // With dead-lettering off, the message is dropped.
     let settled = ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(2, NonRetryable)], DROPPING);
@@ -240,11 +243,11 @@ fn non_retryable_failure_is_final_despite_remaining_retries() {
     // This status has precedence over an ordinary failure of the same message, but not over dlq.
     assert_eq!(
         ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Failed), (1, NonRetryable)], POLICY).dead_letter,
-        Some(1)
+        Some(Offset::new(1))
     );
     assert_eq!(
         ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, NonRetryable), (1, DeadLetter)], DROPPING).dead_letter,
-        Some(1)
+        Some(Offset::new(1))
     );
     // Like any failure, this status needs a lease id.
     assert_eq!(errors(&ack(&leased(0), None, &[(1, NonRetryable)], POLICY)), [Some(INVALID_LEASE)]);
@@ -263,7 +266,7 @@ fn only_failures_within_the_retry_limit_are_counted() {
 fn retry_counts_no_failure() {
     for retries in 0..10 {
         let settled = ack(&leased(retries), Some(LeaseId::new(LEASE_ID)), &[(1, Completed), (2, Retry)], POLICY);
-        assert_eq!(settled.cursor, Cursor { committed: 1, lease: None, retries });
+        assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), lease: None, retries });
         assert!(settled.results[0].lease_released && settled.dead_letter.is_none());
     }
 }
@@ -278,7 +281,7 @@ fn failures_above_the_lowest_one_only_cause_redelivery() {
 #[test]
 fn precedence_for_one_message_is_dlq_failed_retry_completed() {
     let settled = ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Retry), (1, Failed), (1, DeadLetter)], POLICY);
-    assert_eq!(settled.dead_letter, Some(1));
+    assert_eq!(settled.dead_letter, Some(Offset::new(1)));
     let settled = ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Retry), (1, Failed)], POLICY);
     assert_eq!(settled.cursor.retries, 1);
     let settled = ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &[(1, Completed), (1, Retry)], POLICY);
@@ -296,7 +299,7 @@ fn acknowledgments_of_one_message_have_the_same_result() {
 #[test]
 fn completion_without_lease_id_moves_the_cursor_despite_an_active_lease() {
     let settled = ack(&leased(2), None, &[(2, Completed)], POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 2, ..leased(2) });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(2), ..leased(2) });
     assert!(all_succeed(&settled) && !settled.results[0].lease_released);
     let settled = ack(&leased(2), None, &[(4, Completed)], POLICY);
     assert_eq!(errors(&settled), [Some(UNRESOLVABLE)]);
@@ -306,7 +309,7 @@ fn completion_without_lease_id_moves_the_cursor_despite_an_active_lease() {
 fn completing_the_last_message_ends_the_lease_with_or_without_its_id() {
     for (cursor, id) in [(leased(2), None), (leased(2), Some(LEASE_ID)), (expired(2), None)] {
         let settled = ack(&cursor, id.map(LeaseId::new), &[(3, Completed)], POLICY);
-        assert_eq!(settled.cursor, Cursor { committed: 3, lease: None, retries: 0 });
+        assert_eq!(settled.cursor, Cursor { committed: Offset::new(3), lease: None, retries: 0 });
         assert!(settled.results[0].lease_released);
     }
 }
@@ -318,7 +321,7 @@ fn failure_without_lease_id_is_refused_under_an_active_lease() {
         let settled = ack(&leased(3), None, &items, POLICY);
         assert_eq!(errors(&settled), [None, Some(INVALID_LEASE), None]);
         // The cursor moves past message 1, but not past the failure.
-        assert_eq!(settled.cursor, Cursor { committed: 1, ..leased(3) });
+        assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), ..leased(3) });
         assert!(!settled.results[0].lease_released && settled.dead_letter.is_none());
     }
 }
@@ -329,16 +332,16 @@ fn failure_without_lease_id_is_refused_after_the_lease_has_expired() {
         let settled = ack(&expired(3), None, &[(1, Completed), (2, status), (3, Completed)], POLICY);
         assert_eq!(errors(&settled), [None, Some(NO_LEASED_BATCH), None]);
         assert_eq!((settled.dead_letter, settled.results[0].lease_released), (None, false));
-        assert_eq!(settled.cursor, Cursor { committed: 1, ..expired(3) });
+        assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), ..expired(3) });
     }
     let settled = ack(&expired(0), None, &[(1, Completed)], POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 1, ..expired(0) });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(1), ..expired(0) });
 }
 
 #[test]
 fn completion_without_a_lease_moves_to_any_stored_offset() {
     let settled = ack(&unleased(1), None, &[(500, Completed)], POLICY);
-    assert_eq!(settled.cursor, Cursor { committed: 500, lease: None, retries: 1 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(500), lease: None, retries: 1 });
     assert!(!settled.results[0].lease_released);
 }
 
@@ -347,14 +350,14 @@ fn failure_without_a_lease_is_refused() {
     let items = [(4, Completed), (5, Failed), (6, Completed)];
     let settled = ack(&unleased(1), None, &items, POLICY);
     assert_eq!(errors(&settled), [None, Some(NO_LEASED_BATCH), None]);
-    assert_eq!(settled.cursor, Cursor { committed: 4, lease: None, retries: 1 });
+    assert_eq!(settled.cursor, Cursor { committed: Offset::new(4), lease: None, retries: 1 });
 }
 
 #[test]
 fn empty_list_changes_nothing() {
     assert!(!ack(&leased(1), Some(LeaseId::new(LEASE_ID)), &[], POLICY).cursor_changed);
     let mut empty = leased(1);
-    empty.committed = 3;
+    empty.committed = Offset::new(3);
     assert!(!ack(&empty, Some(LeaseId::new(LEASE_ID)), &[], POLICY).cursor_changed);
 }
 
@@ -379,7 +382,7 @@ fn conflated_counts_superseded_messages() {
         conflated(&ack(&leased(0), Some(LeaseId::new(LEASE_ID)), &all, CONFLATING)),
         [None, None, Some(2), None]
     );
-    let partly = Cursor { committed: 2, ..leased(0) };
+    let partly = Cursor { committed: Offset::new(2), ..leased(0) };
     assert_eq!(
         conflated(&ack(&partly, Some(LeaseId::new(LEASE_ID)), &[(3, Completed)], CONFLATING)),
         [Some(0)],

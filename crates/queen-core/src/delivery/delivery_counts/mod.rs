@@ -4,6 +4,7 @@
 //! all counts can be stored as a few ranges of offsets with equal counts.
 
 use super::limit::{EXPIRIES_UNTIL_ALONE, History};
+use crate::types::Offset;
 
 /// Maximum number of stored ranges. If many batches end at different unsettled messages, there are too few ranges, and the
 /// counts of the last messages are too low. [`DeliveryCounts::countable_end`] avoids that.
@@ -31,7 +32,7 @@ pub struct DeliveryCounts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Suspects {
     /// The offset of the last one.
-    pub last: i64,
+    pub last: Offset,
     /// How they come.
     pub kind: Suspicion,
 }
@@ -51,7 +52,7 @@ pub enum Suspicion {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Returned {
     /// The first unsettled offset, or the one that a conflating group has got.
-    pub offset: i64,
+    pub offset: Offset,
     /// Whether it has had its turn, unlike a released one.
     pub is_retried: bool,
 }
@@ -60,27 +61,27 @@ pub struct Returned {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Expiries {
     /// The first offset that has been in none.
-    never_from: i64,
+    never_from: Offset,
     /// The last offset that has been in two or more, or -1.
-    twice_upto: i64,
+    twice_upto: Offset,
 }
 
 /// A range of offsets with the same delivery count. The range begins after the previous one, and includes the offset
 /// `end`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Range {
-    end: i64,
+    end: Offset,
     count: i32,
 }
 
 impl DeliveryCounts {
     /// Creates delivery counts in which all messages up to and including `end` were delivered `count` times.
-    pub fn of_range(end: i64, count: i32) -> Self {
+    pub fn of_range(end: Offset, count: i32) -> Self {
         Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, ..Self::default() }
     }
 
     /// Creates the counts of messages up to and including `end` that have the same history.
-    pub fn of_history(end: i64, history: History) -> Self {
+    pub fn of_history(end: Offset, history: History) -> Self {
         let mut counts = Self::of_range(end, history.deliveries);
         for _ in 0..history.expiries.min(EXPIRIES_UNTIL_ALONE) {
             counts.record_expiry(end);
@@ -89,8 +90,9 @@ impl DeliveryCounts {
     }
 
     /// Counts the expiry of a lease that has ended at the offset `end`.
-    pub fn record_expiry(&mut self, end: i64) {
-        let Expiries { never_from, twice_upto } = self.expiries.unwrap_or(Expiries { never_from: 0, twice_upto: -1 });
+    pub fn record_expiry(&mut self, end: Offset) {
+        let Expiries { never_from, twice_upto } =
+            self.expiries.unwrap_or(Expiries { never_from: Offset::FIRST, twice_upto: Offset::BEFORE_FIRST });
         self.expiries = Some(Expiries {
             never_from: never_from.max(end.saturating_add(1)),
             twice_upto: twice_upto.max(end.min(never_from.saturating_sub(1))),
@@ -98,7 +100,7 @@ impl DeliveryCounts {
     }
 
     /// Returns the history of an unsettled message. It has at most two expiries.
-    pub fn history_of(&self, offset: i64) -> History {
+    pub fn history_of(&self, offset: Offset) -> History {
         let deliveries = self.attempts_of(offset);
         let expiries = match self.expiries {
             Some(known) if offset <= known.twice_upto => 2,
@@ -111,14 +113,14 @@ impl DeliveryCounts {
 
     /// Returns where a batch from `first` to at most `end` must end, so that all counts stay exact. When the ranges run
     /// out, it ends with one of them. The last free range is kept for a batch of one message.
-    pub fn countable_end(&self, first: i64, end: i64) -> i64 {
+    pub fn countable_end(&self, first: Offset, end: Offset) -> Offset {
         let ends = || self.ends().filter(|&known| known >= first);
         if ends().count() < MAX_RANGES - 1 { end } else { ends().filter(|&known| known <= end).max().unwrap_or(first) }
     }
 
     /// Counts a delivery of the offsets `first` to `end`. Returns how often `first` has been delivered, including this
     /// delivery. `first` must be the first unsettled offset. Removes the counts of offsets before `first`.
-    pub fn record(&mut self, first: i64, end: i64) -> i32 {
+    pub fn record(&mut self, first: Offset, end: Offset) -> i32 {
         self.advance(first.saturating_sub(1));
         self.returned = None;
         let end = end.max(first);
@@ -147,12 +149,12 @@ impl DeliveryCounts {
     }
 
     /// Takes back the last delivery, which has ended at the offset `end`.
-    pub fn take_back(&mut self, end: i64) {
+    pub fn take_back(&mut self, end: Offset) {
         self.lower(0, end);
     }
 
     /// Like [`Self::take_back`], only for the messages behind the unsettled offset `kept`.
-    pub fn take_back_behind(&mut self, kept: i64, end: i64) {
+    pub fn take_back_behind(&mut self, kept: Offset, end: Offset) {
         let index = self.ranges.partition_point(|range| range.end < kept);
         if let Some(&around) = self.ranges.get(index).filter(|range| range.end > kept) {
             self.ranges.insert(index, Range { end: kept, ..around });
@@ -178,7 +180,7 @@ impl DeliveryCounts {
     }
 
     /// Returns the offset of a retried message that has no count.
-    pub fn retried(&self) -> Option<i64> {
+    pub fn retried(&self) -> Option<Offset> {
         self.returned.filter(|one| one.is_retried).map(|one| one.offset)
     }
 
@@ -188,12 +190,12 @@ impl DeliveryCounts {
     }
 
     /// Returns the last unsettled offset that the group is known to have got.
-    pub fn last_received(&self) -> Option<i64> {
+    pub fn last_received(&self) -> Option<Offset> {
         self.ends().last().or(self.returned.map(|one| one.offset))
     }
 
     /// Subtracts one delivery from the ranges up to the offset `end`, apart from the first `skipped` ones.
-    fn lower(&mut self, skipped: usize, end: i64) {
+    fn lower(&mut self, skipped: usize, end: Offset) {
         for range in self.ranges.iter_mut().skip(skipped).filter(|range| range.end <= end) {
             range.count -= 1;
         }
@@ -213,17 +215,17 @@ impl DeliveryCounts {
     }
 
     /// Returns how often the message at `offset` has been delivered. `offset` must not be settled yet.
-    pub fn attempts_of(&self, offset: i64) -> i32 {
+    pub fn attempts_of(&self, offset: Offset) -> i32 {
         self.ranges.iter().find(|range| range.end >= offset).map_or(0, |range| range.count)
     }
 
     /// Returns the last offset of each range of messages with the same count, in ascending order.
-    pub fn ends(&self) -> impl Iterator<Item = i64> {
+    pub fn ends(&self) -> impl Iterator<Item = Offset> {
         self.ranges.iter().map(|range| range.end)
     }
 
     /// Removes the counts of all offsets up to and including `committed`.
-    pub fn advance(&mut self, committed: i64) {
+    pub fn advance(&mut self, committed: Offset) {
         self.ranges.retain(|range| range.end > committed);
         self.returned.take_if(|one| one.offset <= committed);
         self.suspects.take_if(|suspects| suspects.last <= committed);
@@ -249,7 +251,7 @@ impl DeliveryCounts {
             bytes.extend_from_slice(&range.count.to_le_bytes());
         }
         if let Some(Expiries { never_from, twice_upto }) = self.expiries.filter(|_| !bytes.is_empty()) {
-            bytes.extend([never_from, twice_upto].map(i64::to_le_bytes).as_flattened());
+            bytes.extend([never_from, twice_upto].map(Offset::to_le_bytes).as_flattened());
         }
         if let Some(Suspects { last, kind }) = self.suspects {
             bytes.extend(last.to_le_bytes().into_iter().chain((kind as i16).to_le_bytes()));
@@ -263,7 +265,7 @@ impl DeliveryCounts {
         match bytes.split_last_chunk::<SUSPECTS_BYTES>() {
             Some((counts, &[last @ .., kind @ 0..=2, 0])) if counts.len().is_multiple_of(4) => {
                 let kind = [Suspicion::Halves, Suspicion::FirstAlone, Suspicion::Confirmed][usize::from(kind)];
-                let suspects = Suspects { last: i64::from_le_bytes(last), kind };
+                let suspects = Suspects { last: Offset::from_le_bytes(last), kind };
                 Self { suspects: Some(suspects), ..Self::without_suspects(counts) }
             }
             _ => Self::without_suspects(bytes),
@@ -272,12 +274,12 @@ impl DeliveryCounts {
 
     fn without_suspects(bytes: &[u8]) -> Self {
         if let Some((&offset, &[flag @ (0 | 1)])) = bytes.split_first_chunk() {
-            let returned = Some(Returned { offset: i64::from_le_bytes(offset), is_retried: flag == 1 });
+            let returned = Some(Returned { offset: Offset::from_le_bytes(offset), is_retried: flag == 1 });
             return Self { returned, ..Self::default() };
         }
         let (bytes, expiries) = match bytes.split_last_chunk::<EXPIRIES_BYTES>() {
             Some((ranges, offsets)) if !ranges.is_empty() && ranges.len().is_multiple_of(RANGE_BYTES) => {
-                let [never_from, twice_upto] = [0, 1].map(|n| i64::from_le_bytes(offsets.as_chunks().0[n]));
+                let [never_from, twice_upto] = [0, 1].map(|n| Offset::from_le_bytes(offsets.as_chunks().0[n]));
                 (ranges, Some(Expiries { never_from, twice_upto }))
             }
             _ => (bytes, None),
@@ -286,7 +288,7 @@ impl DeliveryCounts {
         let ranges: Vec<Range> = ranges
             .iter()
             .map(|[a, b, c, d, e, f, g, h, i, j, k, l]| Range {
-                end: i64::from_le_bytes([*a, *b, *c, *d, *e, *f, *g, *h]),
+                end: Offset::from_le_bytes([*a, *b, *c, *d, *e, *f, *g, *h]),
                 count: i32::from_le_bytes([*i, *j, *k, *l]),
             })
             .collect();

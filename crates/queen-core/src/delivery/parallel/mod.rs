@@ -6,11 +6,12 @@ mod received;
 #[cfg(test)]
 mod tests;
 
+use crate::types::Offset;
 pub use received::{Received, Taken, Writer};
 use std::collections::BTreeSet;
 
 /// Returns the range of offsets from `first` to `last` without the offsets in `removed`, as a list of smaller ranges.
-pub fn without(first: i64, last: i64, removed: &BTreeSet<i64>) -> Vec<(i64, i64)> {
+pub fn without(first: Offset, last: Offset, removed: &BTreeSet<Offset>) -> Vec<(Offset, Offset)> {
     let mut remaining = Vec::new();
     let mut next = first;
     for &offset in removed.range(first..=last) {

@@ -7,6 +7,8 @@
 //! that no row with a listed number exists, the pop that wrote this row was rolled back, and its messages can be
 //! delivered again.
 
+use crate::types::Offset;
+
 /// Size of a [`Taken`] in the database, in bytes.
 const TAKEN_BYTES: usize = 24;
 
@@ -16,9 +18,9 @@ pub struct Taken {
     /// Number of the row that the pop has written to record these messages.
     pub row: i64,
     /// The first offset of the range.
-    pub first: i64,
+    pub first: Offset,
     /// The last offset of the range.
-    pub last: i64,
+    pub last: Offset,
 }
 
 /// The state of the transaction that has written a row.
@@ -40,7 +42,7 @@ pub struct Received {
     /// Number of the row that stores this value.
     pub row: i64,
     /// The last offset that the group has received, or -1 if it has received no message.
-    pub upto: i64,
+    pub upto: Offset,
     /// Ranges of messages that pops in open transactions have received, and that become available again after a
     /// rollback.
     pub taken: Vec<Taken>,
@@ -48,7 +50,7 @@ pub struct Received {
 
 impl Received {
     /// Creates the state of a group that has received all messages up to the offset `upto`.
-    pub fn starting_after(upto: i64) -> Self {
+    pub fn starting_after(upto: Offset) -> Self {
         Self { row: 0, upto, taken: Vec::new() }
     }
 
@@ -57,7 +59,7 @@ impl Received {
     ///
     /// `writer` returns the state of the transaction that has written the row with a given number, and is called once
     /// for each row.
-    pub fn next(&self, mut writer: impl FnMut(i64) -> Writer) -> (Self, Vec<(i64, i64)>) {
+    pub fn next(&self, mut writer: impl FnMut(i64) -> Writer) -> (Self, Vec<(Offset, Offset)>) {
         let mut next = Self { row: self.row + 1, upto: self.upto, taken: Vec::with_capacity(self.taken.len() + 1) };
         let mut free = Vec::new();
         let mut writers: Vec<(i64, Writer)> = Vec::new();
@@ -84,7 +86,7 @@ impl Received {
     /// own messages takes them along in its rollback, and the next push uses their offsets again.
     ///
     /// `free` comes from [`Self::next`]. While an open transaction has such offsets too, they only leave `free`.
-    pub fn give_up_after(&mut self, tail: i64, free: &mut Vec<(i64, i64)>) {
+    pub fn give_up_after(&mut self, tail: Offset, free: &mut Vec<(Offset, Offset)>) {
         let mut beyond = self.taken.iter().filter(|taken| taken.last > tail).peekable();
         if beyond.peek().is_some() && beyond.all(|taken| free.contains(&(taken.first, taken.last))) {
             self.upto = tail;
@@ -102,7 +104,7 @@ impl Received {
     }
 
     /// Records that this pop receives all messages after `upto`, up to and including the offset `last`.
-    pub fn take_upto(&mut self, last: i64) {
+    pub fn take_upto(&mut self, last: Offset) {
         if last > self.upto {
             self.add(self.upto + 1, last);
             self.upto = last;
@@ -110,7 +112,7 @@ impl Received {
     }
 
     /// Records that this pop receives the offsets `first` to `last`, which lie in one range whose pop was rolled back.
-    pub fn take_back(&mut self, first: i64, last: i64) {
+    pub fn take_back(&mut self, first: Offset, last: Offset) {
         let Some(at) = self.taken.iter().position(|taken| taken.first <= first && last <= taken.last) else { return };
         let range = self.taken[at];
         let rest = [Taken { last: first - 1, ..range }, Taken { first: last + 1, ..range }];
@@ -128,7 +130,7 @@ impl Received {
         self.taken.iter().any(|taken| taken.row != self.row)
     }
 
-    fn add(&mut self, first: i64, last: i64) {
+    fn add(&mut self, first: Offset, last: Offset) {
         match self.taken.last_mut() {
             Some(before) if before.row == self.row && before.last + 1 == first => before.last = last,
             _ => self.taken.push(Taken { row: self.row, first, last }),
@@ -137,7 +139,7 @@ impl Received {
 
     /// Returns `taken` as bytes for the database: three i64 for each range, little-endian.
     pub fn taken_to_bytes(&self) -> Vec<u8> {
-        self.taken.iter().flat_map(|t| [t.row, t.first, t.last]).flat_map(i64::to_le_bytes).collect()
+        self.taken.iter().flat_map(|t| [t.row, t.first.raw(), t.last.raw()]).flat_map(i64::to_le_bytes).collect()
     }
 
     /// Reads the ranges that [`Self::taken_to_bytes`] has written. Ignores an incomplete range at the end.
@@ -146,7 +148,11 @@ impl Received {
         let (ranges, _) = bytes.as_chunks::<TAKEN_BYTES>();
         ranges
             .iter()
-            .map(|range| Taken { row: number(&range[..8]), first: number(&range[8..16]), last: number(&range[16..]) })
+            .map(|range| Taken {
+                row: number(&range[..8]),
+                first: Offset::new(number(&range[8..16])),
+                last: Offset::new(number(&range[16..])),
+            })
             .collect()
     }
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::types::Offset;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +9,8 @@ proptest! {
         first in 0i64..5, length in 0i64..20, removed in prop::collection::btree_set(0i64..30, 0..20)
     ) {
         let last = first + length;
-        let remaining = without(first, last, &removed);
-        let offsets: Vec<i64> = remaining.iter().flat_map(|&(from, to)| from..=to).collect();
+        let remaining = without(Offset::new(first), Offset::new(last), &removed.iter().copied().map(Offset::new).collect());
+        let offsets: Vec<i64> = remaining.iter().flat_map(|&(from, to)| from.raw()..=to.raw()).collect();
         let expected: Vec<i64> = (first..=last).filter(|offset| !removed.contains(offset)).collect();
         prop_assert_eq!(offsets, expected);
         prop_assert!(remaining.is_sorted_by(|a, b| a.1 + 1 < b.0), "adjacent ranges are one range");
@@ -18,8 +19,8 @@ proptest! {
 
     #[test]
     fn stored_ranges_can_be_read_again(ranges in prop::collection::vec((any::<i64>(), any::<i64>(), any::<i64>()), 0..5)) {
-        let taken = ranges.into_iter().map(|(row, first, last)| Taken { row, first, last }).collect();
-        let received = Received { row: 1, upto: 2, taken };
+        let taken = ranges.into_iter().map(|(row, first, last)| Taken { row, first: Offset::new(first), last: Offset::new(last) }).collect();
+        let received = Received { row: 1, upto: Offset::new(2), taken };
         prop_assert_eq!(Received::taken_from_bytes(&received.taken_to_bytes()), received.taken);
     }
 }
@@ -51,7 +52,11 @@ struct Table {
 
 impl Table {
     fn pop(&mut self, transaction: usize, messages: i64) {
-        let newest = self.rows.values().next_back().map_or(Received::starting_after(-1), |(state, _)| state.clone());
+        let newest = self
+            .rows
+            .values()
+            .next_back()
+            .map_or(Received::starting_after(Offset::new(-1)), |(state, _)| state.clone());
         let (mut next, free) = newest.next(|row| match self.rows.get(&row) {
             None => Writer::RolledBack,
             Some((_, None)) => Writer::Committed,
@@ -62,15 +67,15 @@ impl Table {
         let mut left = messages;
         for (first, last) in free {
             // Take the beginning or the middle of the range, as a pop or a cancel would.
-            let first = if messages == 1 { (first + last) / 2 } else { first };
+            let first = if messages == 1 { first + (last - first) / 2 } else { first };
             let last = last.min(first + left - 1);
             if left > 0 {
                 next.take_back(first, last);
-                received.extend(first..=last);
+                received.extend(first.raw()..=last.raw());
                 left -= last - first + 1;
             }
         }
-        received.extend(next.upto + 1..=next.upto + left);
+        received.extend(next.upto.raw() + 1..=next.upto.raw() + left);
         next.take_upto(next.upto + left);
         self.rows.insert(next.row, (next, Some(transaction)));
     }
@@ -114,12 +119,12 @@ proptest! {
 
 #[test]
 fn a_pop_lists_its_neighbouring_messages_as_one_range() {
-    let mut received = Received::starting_after(2);
-    received.take_upto(2);
+    let mut received = Received::starting_after(Offset::new(2));
+    received.take_upto(Offset::new(2));
     assert!(!received.has_taken());
-    received.take_upto(4);
-    received.take_upto(6);
-    assert_eq!(received.taken, [Taken { row: 0, first: 3, last: 6 }]);
+    received.take_upto(Offset::new(4));
+    received.take_upto(Offset::new(6));
+    assert_eq!(received.taken, [Taken { row: 0, first: Offset::new(3), last: Offset::new(6) }]);
     assert_eq!((received.has_taken(), received.may_get_back()), (true, false));
     let (next, _) = received.next(|_| Writer::Running);
     assert_eq!((next.has_taken(), next.may_get_back()), (false, true));
@@ -127,15 +132,19 @@ fn a_pop_lists_its_neighbouring_messages_as_one_range() {
 
 #[test]
 fn rolled_back_offsets_behind_the_last_message_are_given_up_unless_a_pop_there_is_open() {
-    let (early, late) = (Taken { row: 1, first: 0, last: 3 }, Taken { row: 2, first: 4, last: 5 });
+    let (early, late) = (
+        Taken { row: 1, first: Offset::new(0), last: Offset::new(3) },
+        Taken { row: 2, first: Offset::new(4), last: Offset::new(5) },
+    );
     let give_up = |tail, writer_of_late| {
-        let before = Received { row: 2, upto: 5, taken: vec![early, late] };
+        let before = Received { row: 2, upto: Offset::new(5), taken: vec![early, late] };
         let (mut next, mut free) = before.next(|row| if row == 1 { Writer::RolledBack } else { writer_of_late });
         next.give_up_after(tail, &mut free);
-        (next.upto, next.taken, free)
+        (next.upto.raw(), next.taken, Vec::from_iter(free.iter().map(|(first, last)| (first.raw(), last.raw()))))
     };
-    let left = vec![Taken { last: 1, ..early }, Taken { row: 3, first: 2, last: 1 }];
-    assert_eq!(give_up(1, Writer::RolledBack), (1, left, vec![(0, 1)]));
-    assert_eq!(give_up(1, Writer::Running), (5, vec![early, late], vec![(0, 1)]));
-    assert_eq!(give_up(5, Writer::RolledBack), (5, vec![early, late], vec![(0, 3), (4, 5)]));
+    let left =
+        vec![Taken { last: Offset::new(1), ..early }, Taken { row: 3, first: Offset::new(2), last: Offset::new(1) }];
+    assert_eq!(give_up(Offset::new(1), Writer::RolledBack), (1, left, vec![(0, 1)]));
+    assert_eq!(give_up(Offset::new(1), Writer::Running), (5, vec![early, late], vec![(0, 1)]));
+    assert_eq!(give_up(Offset::new(5), Writer::RolledBack), (5, vec![early, late], vec![(0, 3), (4, 5)]));
 }

@@ -16,7 +16,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::failure::classify::read_report;
 use queen_core::options::{DeadLetterPayload, GroupOptions};
-use queen_core::types::DeadLetterId;
+use queen_core::types::{DeadLetterId, Offset};
 use std::collections::BTreeSet;
 
 /// The reason and the code of the dead letters.
@@ -45,7 +45,7 @@ impl<'a> Messages<'a> {
     }
 
     /// Returns `None` if the message is deleted or uncommitted.
-    pub fn find(&mut self, offset: i64) -> Result<Option<Found>> {
+    pub fn find(&mut self, offset: Offset) -> Result<Option<Found>> {
         interrupts::check();
         let has_it = |segment: &ClaimedSegment| (segment.base..=segment.end).contains(&offset);
         if !self.last_read.as_ref().is_some_and(|(segment, _)| has_it(segment)) {
@@ -59,7 +59,7 @@ impl<'a> Messages<'a> {
         }))
     }
 
-    fn event_type(&mut self, offset: i64) -> Result<Option<String>> {
+    fn event_type(&mut self, offset: Offset) -> Result<Option<String>> {
         if self.types.is_empty() {
             return Ok(None);
         }
@@ -71,7 +71,7 @@ impl<'a> Messages<'a> {
     }
 
     /// Returns whether the group's subscribers would pass the event because of its type.
-    pub fn is_ignored(&mut self, offset: i64) -> Result<bool> {
+    pub fn is_ignored(&mut self, offset: Offset) -> Result<bool> {
         Ok(self.event_type(offset)?.is_some_and(|name| {
             self.options.ignored_types.contains(&name)
                 || !(self.types.contains(&name) || self.types.contains(ALL_TYPES))
@@ -79,7 +79,7 @@ impl<'a> Messages<'a> {
     }
 
     /// Files a message that the caller settles. `past` has its counts. Returns the dead letter's id if the followers wait.
-    pub fn file(&mut self, offset: i64, past: &Delivery, followers: Followers) -> Result<Option<DeadLetterId>> {
+    pub fn file(&mut self, offset: Offset, past: &Delivery, followers: Followers) -> Result<Option<DeadLetterId>> {
         let Consumer { tables, queue, partition, group } = self.consumer;
         let found = self.find(offset)?;
         if found.is_none() {

@@ -19,6 +19,7 @@ use messages::Messages;
 use ordered::Plan;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::DeadLetterPayload;
+use queen_core::types::Offset;
 use std::collections::BTreeSet;
 
 /// Of one call, which keeps its keys locked, and the copies for `deadLetterTo` in memory.
@@ -73,7 +74,7 @@ impl GiveUp<'_> {
                 tally.leave(Reason::Leased, offsets.len());
                 return Ok(());
             }
-            _ if consumer.is_parallel() => return self.in_parallel(consumer, offsets, i64::MAX, tally),
+            _ if consumer.is_parallel() => return self.in_parallel(consumer, offsets, Offset::MAX, tally),
             // On its way back to order, a partition first drains.
             Position::Parallel(received) if delivery::exists(consumer.tables, gid, pid) => {
                 let before = tally.changed;
@@ -99,7 +100,7 @@ impl GiveUp<'_> {
     }
 
     /// Returns the offsets of the matches in a state that the call takes, and counts the other matches.
-    fn candidates(&self, spans: &[Span], tally: &mut Tally) -> Result<BTreeSet<i64>> {
+    fn candidates(&self, spans: &[Span], tally: &mut Tally) -> Result<BTreeSet<Offset>> {
         let mut offsets = BTreeSet::new();
         self.search.each_job(self.place, spans, |job| {
             match job.span.state {
@@ -113,7 +114,13 @@ impl GiveUp<'_> {
         Ok(offsets)
     }
 
-    fn in_parallel(&self, consumer: &Consumer<'_>, offsets: BTreeSet<i64>, upto: i64, tally: &mut Tally) -> Result<()> {
+    fn in_parallel(
+        &self,
+        consumer: &Consumer<'_>,
+        offsets: BTreeSet<Offset>,
+        upto: Offset,
+        tally: &mut Tally,
+    ) -> Result<()> {
         let mut messages = Messages::new(consumer);
         let mut chosen = Vec::new();
         for offset in offsets {
@@ -133,7 +140,7 @@ impl GiveUp<'_> {
         }
         let mut filed = 0;
         for run in stored::settle(consumer, &chosen, |state| self.takes(state)) {
-            for offset in run.first..=run.last {
+            for offset in run.first.through(run.last) {
                 messages.file(offset, &run, Followers::GoOn)?;
                 filed += 1;
             }
@@ -149,7 +156,7 @@ impl GiveUp<'_> {
         &self,
         consumer: &Consumer<'_>,
         seen: &Cursor,
-        offsets: BTreeSet<i64>,
+        offsets: BTreeSet<Offset>,
         tally: &mut Tally,
     ) -> Result<()> {
         let mut messages = Messages::new(consumer);

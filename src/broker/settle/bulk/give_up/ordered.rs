@@ -15,31 +15,31 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::storage::overlap::{self, Gap};
 use crate::tables::storage::segment;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::DeadLetterId;
+use queen_core::types::{DeadLetterId, Offset};
 use std::collections::BTreeSet;
 
 /// What a pop would find in a place.
 #[derive(Clone, Copy)]
 enum Content {
     /// The original, or the replay to which the cursor points.
-    Message(i64),
+    Message(Offset),
     /// A replay that belongs to another place or group.
     Foreign,
     OpenDeadLetter(DeadLetterId),
     ClosedDeadLetter(Option<Substitute>),
     /// In an earlier reading, the original was discarded, or replaced by the replay at this offset.
-    Replaced(Option<i64>),
+    Replaced(Option<Offset>),
 }
 
 impl Content {
-    fn of_dead_letter(consumer: &Consumer<'_>, place: i64, id: DeadLetterId) -> Self {
+    fn of_dead_letter(consumer: &Consumer<'_>, place: Offset, id: DeadLetterId) -> Self {
         if consumer.waits_for(id) {
             return Self::OpenDeadLetter(id);
         }
         Self::ClosedDeadLetter(consumer.substitutes().decision(place, id))
     }
 
-    fn ahead(consumer: &Consumer<'_>, place: i64) -> Self {
+    fn ahead(consumer: &Consumer<'_>, place: Offset) -> Self {
         if let Some(id) = consumer.substitutes().reserved_for(place) {
             return Self::of_dead_letter(consumer, place, id);
         }
@@ -51,7 +51,7 @@ impl Content {
     }
 
     /// Returns the offset of the message that the group would get.
-    fn message(self) -> Option<i64> {
+    fn message(self) -> Option<Offset> {
         match self {
             Self::Message(offset) => Some(offset),
             Self::Replaced(replay) => replay,
@@ -63,13 +63,13 @@ impl Content {
 
 #[derive(Clone, Copy)]
 enum Verdict {
-    Fail(i64),
-    Ignore(i64),
+    Fail(Offset),
+    Ignore(Offset),
     NoMessage,
 }
 
 struct Step {
-    place: i64,
+    place: Offset,
     content: Content,
     verdict: Verdict,
 }
@@ -79,15 +79,15 @@ struct Step {
 pub(super) struct Plan {
     steps: Vec<Step>,
     /// The matches that no step has reached.
-    unreached: BTreeSet<i64>,
+    unreached: BTreeSet<Offset>,
     /// The untaken replays of the places so far, which do not come at their own offsets.
-    replays: BTreeSet<i64>,
+    replays: BTreeSet<Offset>,
     pub tally: Tally,
 }
 
 impl Plan {
     /// Plans at most `room` dead letters for the offsets `matches`. Writes nothing.
-    pub fn read(messages: &mut Messages<'_>, cursor: &Cursor, matches: BTreeSet<i64>, room: usize) -> Result<Self> {
+    pub fn read(messages: &mut Messages<'_>, cursor: &Cursor, matches: BTreeSet<Offset>, room: usize) -> Result<Self> {
         let consumer = messages.consumer;
         let mut plan = Self { unreached: matches, ..Self::default() };
         let mut place = cursor.committed;
@@ -118,7 +118,7 @@ impl Plan {
     }
 
     /// Returns `None` if the place has a message that must stay.
-    fn judge(&mut self, messages: &mut Messages<'_>, place: i64, content: Content) -> Result<Option<Verdict>> {
+    fn judge(&mut self, messages: &mut Messages<'_>, place: Offset, content: Content) -> Result<Option<Verdict>> {
         let key = messages.consumer.substitutes();
         if matches!(content, Content::Replaced(_) | Content::ClosedDeadLetter(Some(_))) {
             let untaken = key.of_places(place..=place).into_iter().filter(|one| key.can_take(one));
@@ -227,7 +227,7 @@ impl Step {
 }
 
 /// Returns `None` at the end of the partition, and before an open append.
-fn next_place(messages: &mut Messages<'_>, after: i64) -> Result<Option<i64>> {
+fn next_place(messages: &mut Messages<'_>, after: Offset) -> Result<Option<Offset>> {
     let key = messages.consumer.substitutes();
     let mut next = after + 1;
     while messages.find(next)?.is_none() {

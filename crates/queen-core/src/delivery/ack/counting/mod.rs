@@ -2,6 +2,7 @@
 
 use super::{Cursor, FailurePolicy, Returned, Status};
 use crate::defaults::{Defaults, Rule};
+use crate::types::Offset;
 
 /// The reason with which a library returns a message whose completion was rolled back.
 const UNDONE: &str = "undone";
@@ -71,12 +72,12 @@ impl FailurePolicy {
     }
 
     /// Returns how often the next message has failed, once all messages up to the offset `completed` are settled.
-    pub(super) fn failures_behind(&self, cursor: &Cursor, completed: i64) -> i32 {
+    pub(super) fn failures_behind(&self, cursor: &Cursor, completed: Offset) -> i32 {
         if self.tells_messages_apart() && completed > cursor.committed { 0 } else { cursor.retries }
     }
 
     /// Returns the message that `status` gives back for free, if the cursor's offset alone would not tell of it.
-    pub(super) fn returned(&self, status: Status, completed: i64, batch_end: i64) -> Option<Returned> {
+    pub(super) fn returned(&self, status: Status, completed: Offset, batch_end: Offset) -> Option<Returned> {
         let is_retried = status == Status::FreeRetry;
         let offset = if self.conflating { batch_end } else { completed + 1 };
         (is_retried || (self.conflating && status == Status::Release)).then_some(Returned { offset, is_retried })
@@ -88,8 +89,8 @@ impl FailurePolicy {
     /// of them pay, so that `maxDeliveries` makes them come alone.
     pub(super) fn spares_followers(
         &self,
-        mut reports: impl Iterator<Item = (i64, Status)> + Clone,
-        batch_end: i64,
+        mut reports: impl Iterator<Item = (Offset, Status)> + Clone,
+        batch_end: Offset,
     ) -> bool {
         let fails_whole_lease =
             reports.clone().all(|(_, status)| status.is_failure()) && reports.any(|(offset, _)| offset == batch_end);

@@ -2,7 +2,7 @@ use super::Counting::{PerBatch, PerMessage};
 use super::*;
 use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, FreeRetry, NonRetryable, Release, Retry};
 use crate::delivery::ack::{AckedOffset, Acknowledgment, DeliveryCounts, Lease, Settlement, first_failure, settle};
-use crate::types::{LeaseId, Micros, Timestamp};
+use crate::types::{LeaseId, Micros, Offset, Timestamp};
 
 const POLICY: FailurePolicy =
     FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: PerMessage, narrowing: None };
@@ -12,14 +12,17 @@ const CONFLATING: FailurePolicy = FailurePolicy { conflating: true, ..POLICY };
 /// Has leased the messages 1 to 4.
 fn cursor(retries: i32) -> Cursor {
     Cursor {
-        committed: 0,
-        lease: Some(Lease { id: LeaseId::new(7), batch_end: 4, expires_at: Timestamp::new(1) }),
+        committed: Offset::new(0),
+        lease: Some(Lease { id: LeaseId::new(7), batch_end: Offset::new(4), expires_at: Timestamp::new(1) }),
         retries,
     }
 }
 
 fn acknowledgments(reports: &[(i64, Status)]) -> Vec<Acknowledgment> {
-    reports.iter().map(|&(offset, status)| Acknowledgment { position: AckedOffset::At(offset), status }).collect()
+    reports
+        .iter()
+        .map(|&(offset, status)| Acknowledgment { position: AckedOffset::At(Offset::new(offset)), status })
+        .collect()
 }
 
 fn report(retries: i32, reports: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
@@ -29,11 +32,11 @@ fn report(retries: i32, reports: &[(i64, Status)], policy: FailurePolicy) -> Set
 /// Returns the deliveries of the unsettled messages, each of which had two before the call.
 fn deliveries(reports: &[(i64, Status)], policy: FailurePolicy) -> Vec<i32> {
     let settlement = report(0, reports, policy);
-    let mut counts = DeliveryCounts::of_range(4, 2);
+    let mut counts = DeliveryCounts::of_range(Offset::new(4), 2);
     counts.advance(settlement.cursor.committed);
     settlement.update_counts(&mut counts);
     assert_eq!(counts.attempts(), counts.attempts_of(settlement.cursor.committed + 1));
-    (settlement.cursor.committed + 1..=4).map(|offset| counts.attempts_of(offset)).collect()
+    (settlement.cursor.committed + 1).through(Offset::new(4)).map(|offset| counts.attempts_of(offset)).collect()
 }
 
 #[test]
@@ -57,7 +60,7 @@ fn a_failure_behind_a_completion_is_judged_as_the_first() {
     let retried = report(3, &[(1, Completed), (2, Failed)], POLICY);
     assert_eq!((retried.dead_letter, retried.failure_counted), (None, true));
     let dead = report(3, &[(1, Completed), (2, DeadLetter)], POLICY);
-    assert_eq!((dead.dead_letter, dead.dead_letter_retries), (Some(2), 0));
+    assert_eq!((dead.dead_letter, dead.dead_letter_retries), (Some(Offset::new(2)), 0));
 }
 
 #[test]
@@ -112,15 +115,15 @@ fn a_message_that_is_given_back_for_free_leaves_its_offset() {
         [FreeRetry, Release, Retry]
             .map(|status| report(0, &[(1, Completed), (3, status)], policy).returned.map(|one| one.offset))
     };
-    assert_eq!(returned(POLICY), [Some(2), None, None]);
-    assert_eq!(returned(CONFLATING), [Some(4), Some(4), None]);
+    assert_eq!(returned(POLICY), [Some(Offset::new(2)), None, None]);
+    assert_eq!(returned(CONFLATING), [Some(Offset::new(4)), Some(Offset::new(4)), None]);
 }
 
 #[test]
 fn the_failures_of_a_conflating_group_end_with_their_message() {
     let failures = |reports: &[_], policy| {
         let mut settlement = report(2, reports, policy);
-        settlement.end_failures_of(2, &policy);
+        settlement.end_failures_of(Offset::new(2), &policy);
         settlement.cursor.retries
     };
     assert_eq!(failures(&[(1, Completed)], CONFLATING), 2);
@@ -146,7 +149,7 @@ fn a_retry_is_free_unless_it_would_repeat_for_ever() {
 #[test]
 fn the_first_failure_is_the_lowest_one_in_the_lease() {
     let acks = acknowledgments(&[(0, Failed), (3, DeadLetter), (1, Completed), (2, Retry), (2, Failed)]);
-    assert_eq!(first_failure(&cursor(0), &acks), Some((2, Failed)));
+    assert_eq!(first_failure(&cursor(0), &acks), Some((Offset::new(2), Failed)));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 use super::{Counting, Status};
 use crate::delivery::delivery_counts::{DeliveryCounts, Suspects, Suspicion};
 use crate::options::QueueOptions;
+use crate::types::Offset;
 
 /// Most failures are brief outages, so a batch is repeated whole once.
 const FAILURES_UNTIL_ALONE: i32 = 2;
@@ -78,7 +79,7 @@ impl Narrowing {
     }
 
     /// `first` is the offset of the next message, and `failures` are its own.
-    pub fn next_lease(self, first: i64, failures: i32, counts: &DeliveryCounts) -> NextLease {
+    pub fn next_lease(self, first: Offset, failures: i32, counts: &DeliveryCounts) -> NextLease {
         let suspects = counts.suspects().filter(|suspects| suspects.last >= first);
         match suspects.map(|Suspects { last, kind }| (kind, last)) {
             _ if failures >= self.safe_failures => NextLease::Alone,
@@ -87,7 +88,7 @@ impl Narrowing {
             _ if self.isolates_after(failures) => NextLease::Alone,
             Some((Suspicion::FirstAlone, _)) if failures > 0 => NextLease::Alone,
             Some((Suspicion::Halves | Suspicion::FirstAlone, last)) => {
-                NextLease::AtMost(last.saturating_sub(first) / 2 + 1)
+                NextLease::AtMost(last.saturating_since(first) / 2 + 1)
             }
             Some((Suspicion::Confirmed, _)) | None => NextLease::WHOLE,
         }
@@ -99,7 +100,12 @@ impl Narrowing {
 
     /// Returns whether a call fails several messages together, and they can come again to show which is bad. `reports` are its
     /// offsets and statuses in the partition, of which the messages from `first` to `last` are leased.
-    pub(super) fn spares(self, reports: impl Iterator<Item = (i64, Status)> + Clone, first: i64, last: i64) -> bool {
+    pub(super) fn spares(
+        self,
+        reports: impl Iterator<Item = (Offset, Status)> + Clone,
+        first: Offset,
+        last: Offset,
+    ) -> bool {
         let names = |wanted| reports.clone().any(|(offset, _)| offset == wanted);
         self.may_redeliver
             && (first < last || self.elsewhere == Elsewhere::AllFail)
@@ -112,7 +118,7 @@ impl Narrowing {
     pub(super) fn clue(
         self,
         failed: &FailedLease,
-        mut reports: impl Iterator<Item = (i64, Status)> + Clone,
+        mut reports: impl Iterator<Item = (Offset, Status)> + Clone,
     ) -> Option<Clue> {
         let FailedLease { first, named, last, failures, was_spared } = *failed;
         let has_other_status = reports.clone().any(|(_, status)| !status.is_failure());
@@ -138,10 +144,10 @@ impl Narrowing {
 
 /// The unsettled part of a lease whose failure is retried.
 pub(super) struct FailedLease {
-    pub first: i64,
+    pub first: Offset,
     /// The lowest offset that the call has failed.
-    pub named: i64,
-    pub last: i64,
+    pub named: Offset,
+    pub last: Offset,
     /// Those of the first message, with this one.
     pub failures: i32,
     /// Whether the failure would have been final for a single message.

@@ -2,7 +2,7 @@ use super::NextLease::{Alone, AtMost};
 use super::*;
 use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, NonRetryable, Release};
 use crate::delivery::ack::{AckedOffset, Acknowledgment, Cursor, FailurePolicy, Lease, Settlement, settle};
-use crate::types::{LeaseId, Timestamp};
+use crate::types::{LeaseId, Offset, Timestamp};
 
 const WHOLE: NextLease = NextLease::WHOLE;
 
@@ -25,7 +25,7 @@ impl Group {
                 counting: Counting::PerMessage,
                 narrowing,
             },
-            cursor: Cursor { committed: -1, lease: None, retries: 0 },
+            cursor: Cursor { committed: Offset::new(-1), lease: None, retries: 0 },
             counts: DeliveryCounts::default(),
         }
     }
@@ -37,9 +37,13 @@ impl Group {
 
     /// Leases the messages up to `last`, and reports on them.
     fn report(&mut self, last: i64, reports: &[(i64, Status)]) -> Settlement {
-        self.counts.record(self.cursor.committed + 1, last);
-        self.cursor.lease = Some(Lease { id: LeaseId::new(7), batch_end: last, expires_at: Timestamp::new(1) });
-        let ack = |&(offset, status): &(i64, Status)| Acknowledgment { position: AckedOffset::At(offset), status };
+        self.counts.record(self.cursor.committed + 1, Offset::new(last));
+        self.cursor.lease =
+            Some(Lease { id: LeaseId::new(7), batch_end: Offset::new(last), expires_at: Timestamp::new(1) });
+        let ack = |&(offset, status): &(i64, Status)| Acknowledgment {
+            position: AckedOffset::At(Offset::new(offset)),
+            status,
+        };
         let settlement = settle(
             &self.cursor,
             Some(LeaseId::new(7)),
@@ -116,7 +120,7 @@ fn a_whole_lease_never_fails_for_good() {
         let mut group = Group::with(retry_limit, 20);
         let whole = group.report(9, &[(0, status), (9, status)]);
         assert_eq!((whole.dead_letter, whole.failure_counted, group.next()), (None, true, Alone));
-        assert_eq!(group.report(0, &[(0, status)]).dead_letter, Some(0));
+        assert_eq!(group.report(0, &[(0, status)]).dead_letter, Some(Offset::new(0)));
     }
 }
 
@@ -130,10 +134,10 @@ fn a_single_message_fails_whole_with_the_other_partitions_of_its_lease() {
 #[test]
 fn a_consumer_that_names_one_message_or_says_dlq_is_believed() {
     let dead = |reports: &[_]| Group::with(12, 20).report(9, reports).dead_letter;
-    assert_eq!(dead(&[(0, NonRetryable)]), Some(0));
-    assert_eq!(dead(&[(9, NonRetryable)]), Some(9));
-    assert_eq!(dead(&[(0, NonRetryable), (5, Release), (9, NonRetryable)]), Some(0));
-    assert_eq!(dead(&[(0, DeadLetter), (9, DeadLetter)]), Some(0));
+    assert_eq!(dead(&[(0, NonRetryable)]), Some(Offset::new(0)));
+    assert_eq!(dead(&[(9, NonRetryable)]), Some(Offset::new(9)));
+    assert_eq!(dead(&[(0, NonRetryable), (5, Release), (9, NonRetryable)]), Some(Offset::new(0)));
+    assert_eq!(dead(&[(0, DeadLetter), (9, DeadLetter)]), Some(Offset::new(0)));
 }
 
 #[test]
@@ -141,7 +145,9 @@ fn only_the_first_message_pays_a_delivery_unless_their_limit_is_low() {
     let deliveries = |max_deliveries, reports: &[_]| {
         let mut group = Group::with(12, max_deliveries);
         group.report(3, reports);
-        Vec::from_iter((group.cursor.committed + 1..=3).map(|offset| group.counts.attempts_of(offset)))
+        Vec::from_iter(
+            (group.cursor.committed + 1).through(Offset::new(3)).map(|offset| group.counts.attempts_of(offset)),
+        )
     };
     let (whole, named) = ([(0, Failed), (3, Failed)], [(2, Failed)]);
     for high in [0, 13] {
@@ -159,7 +165,7 @@ fn a_dead_letter_does_not_inherit_the_failures_of_the_first_message() {
         let mut group = Group::with(12, 20);
         group.report(9, &[(3, Failed)]);
         let mut leased = group.counts.clone();
-        leased.record(0, 9);
+        leased.record(Offset::new(0), Offset::new(9));
         group.report(9, &[(offset, DeadLetter)]).failures_of_dead_letter(&leased)
     };
     assert_eq!([0, 5].map(failures), [1, 0]);
@@ -184,12 +190,12 @@ fn neither_a_release_nor_a_failed_part_of_a_batch_confirms_a_message() {
         let mut group = Group::with(12, 20);
         group.report(9, reports);
         let first = group.cursor.committed + 1;
-        group.report(9, &[(first, Failed), (9, Release)]);
+        group.report(9, &[(first.raw(), Failed), (9, Release)]);
         assert_eq!(group.next(), Alone);
     }
 }
 
 #[test]
 fn a_whole_lease_fails_for_good_if_it_cannot_come_again() {
-    assert_eq!(Group::with(0, 1).report(9, &[(0, Failed), (9, Failed)]).dead_letter, Some(0));
+    assert_eq!(Group::with(0, 1).report(9, &[(0, Failed), (9, Failed)]).dead_letter, Some(Offset::new(0)));
 }
