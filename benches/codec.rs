@@ -8,6 +8,7 @@ use queen_core::id::IdGenerator;
 use queen_core::payload::check_json;
 use queen_core::request::parse_push_items;
 use queen_core::segment::{EncodeOptions, NewFrame, Segment, encode};
+use queen_core::types::MessageId;
 use std::hint::black_box;
 
 const SIZES: [usize; 4] = [1, 10, 100, 1000];

@@ -211,7 +211,7 @@ async fn decode_segment_refuses_data_that_is_too_long_uncompressed() {
     let db = Db::new().await;
     let payload = format!("\"{}\"", "x".repeat(200_000_000));
     let frame = NewFrame {
-        id: 1,
+        id: queen_core::types::MessageId::new(1),
         transaction_id: None,
         payload: payload.as_bytes(),
         headers: None,
