@@ -85,6 +85,7 @@ impl FromColumn for Timestamp {
 
 impl<Of> FromColumn for Id<Of> {
     type Value<'row> = Self;
+    #[inline]
     unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
         // SAFETY: the caller guarantees a uuid.
         Self::new(unsafe { uuid_of(datum) })

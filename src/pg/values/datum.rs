@@ -96,9 +96,11 @@ impl Bigint for i64 {
 }
 
 impl<Of: Copy> Bigint for Number<Of> {
+    #[inline]
     fn from_bigint(number: i64) -> Self {
         Self::new(number)
     }
+    #[inline]
     fn to_bigint(self) -> i64 {
         self.raw()
     }
@@ -112,6 +114,7 @@ impl From<Timestamp> for Value<'_> {
 }
 
 impl<Of> From<Id<Of>> for Value<'_> {
+    #[inline]
     fn from(id: Id<Of>) -> Self {
         Value::Uuid(id.raw())
     }
@@ -129,9 +132,11 @@ impl Bigint for Offset {
 }
 
 impl Bigint for Micros {
+    #[inline]
     fn from_bigint(number: i64) -> Self {
         Self::new(number)
     }
+    #[inline]
     fn to_bigint(self) -> i64 {
         self.raw()
     }

@@ -35,57 +35,68 @@ impl<Of> Id<Of> {
     pub const MAX: Self = Self::new(u128::MAX);
 
     /// Wraps the bits of a UUID.
+    #[inline]
     pub const fn new(raw: u128) -> Self {
         Self(raw, PhantomData)
     }
 
     /// Returns the bits of the UUID.
+    #[inline]
     pub const fn raw(self) -> u128 {
         self.0
     }
 
     /// Returns the lowest UUID above this one. [`Self::MAX`] stays as it is.
+    #[inline]
     pub const fn next(self) -> Self {
         Self::new(self.0.saturating_add(1))
     }
 
     /// Returns the id that lies `steps` behind this one. The ids of messages that are stored together are consecutive.
+    #[inline]
     pub fn plus(self, steps: usize) -> Option<Self> {
         self.0.checked_add(steps as u128).map(Self::new)
     }
 
     /// Returns the id that lies `steps` before this one, or [`Self::NIL`].
+    #[inline]
     pub const fn minus(self, steps: usize) -> Self {
         Self::new(self.0.saturating_sub(steps as u128))
     }
 
     /// Returns a number that is equal for the ids that differ only in so many low bits.
+    #[inline]
     pub const fn block(self, low_bits: u32) -> u128 {
         self.0 >> low_bits
     }
 
     /// Returns the `steps` with which [`Self::plus`] leads from `first` to this id.
+    #[inline]
     pub fn steps_from(self, first: Self) -> Option<usize> {
         usize::try_from(self.0.checked_sub(first.0)?).ok()
     }
 
     /// Returns bytes that sort like the id.
+    #[inline]
     pub const fn to_be_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
 
     /// Returns the bytes that queen's own formats store.
+    #[inline]
     pub const fn to_le_bytes(self) -> [u8; 16] {
         self.0.to_le_bytes()
     }
 
     /// Reads a result of [`Self::to_le_bytes`].
+    #[inline]
     pub const fn from_le_bytes(bytes: [u8; 16]) -> Self {
         Self::new(u128::from_le_bytes(bytes))
     }
 }
 
 impl<Of> From<uuid::Uuid> for Id<Of> {
+    #[inline]
     fn from(id: uuid::Uuid) -> Self {
         Self::new(id.as_u128())
     }

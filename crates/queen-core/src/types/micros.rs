@@ -68,16 +68,19 @@ impl Micros {
     }
 
     /// Rounds toward zero.
+    #[inline]
     pub const fn whole_seconds(self) -> i64 {
         self.0 / 1_000_000
     }
 
     /// Returns the seconds with their fraction.
+    #[inline]
     pub const fn seconds(self) -> f64 {
         self.0 as f64 / 1e6
     }
 
     /// Returns zero for a negative duration.
+    #[inline]
     pub fn to_duration(self) -> Duration {
         Duration::from_micros(self.0.try_into().unwrap_or(0))
     }
@@ -101,12 +104,14 @@ impl Micros {
     }
 
     /// Drops the sign.
+    #[inline]
     pub const fn abs(self) -> Self {
         Self(self.0.saturating_abs())
     }
 }
 
 impl From<Duration> for Micros {
+    #[inline]
     fn from(duration: Duration) -> Self {
         Self(duration.as_micros().try_into().unwrap_or(i64::MAX))
     }

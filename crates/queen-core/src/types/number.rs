@@ -29,31 +29,37 @@ impl<Of> Number<Of> {
     pub const MAX: Self = Self::new(i64::MAX);
 
     /// Wraps a stored number.
+    #[inline]
     pub const fn new(raw: i64) -> Self {
         Self(raw, PhantomData)
     }
 
     /// Returns the stored number.
+    #[inline]
     pub const fn raw(self) -> i64 {
         self.0
     }
 
     /// Returns the lowest number after this one, which no row may have.
+    #[inline]
     pub const fn next(self) -> Self {
         Self::new(self.0.saturating_add(1))
     }
 
     /// Returns the highest number before this one, which no row may have.
+    #[inline]
     pub const fn previous(self) -> Self {
         Self::new(self.0.saturating_sub(1))
     }
 
     /// Returns how many numbers lie behind `earlier`, up to this one.
+    #[inline]
     pub const fn distance_from(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }
 
     /// Returns the number with the other sign, under which a table can keep a second kind of rows for the same owner.
+    #[inline]
     pub const fn negated(self) -> Self {
         Self::new(self.0.saturating_neg())
     }

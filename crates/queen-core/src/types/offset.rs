@@ -34,11 +34,13 @@ impl Offset {
     }
 
     /// Returns the offset that follows so many messages.
+    #[inline]
     pub const fn after_messages(count: i64) -> Self {
         Self(count)
     }
 
     /// Returns how many offsets the partition has before this one, also those of deleted messages.
+    #[inline]
     pub const fn messages_before(self) -> i64 {
         self.0
     }
