@@ -66,7 +66,11 @@ fn frames(payloads: &[String]) -> Vec<NewFrame<'_>> {
     payloads
         .iter()
         .enumerate()
-        .map(|(i, payload)| NewFrame { id: MessageId::new(FIRST_ID + i as u128), payload: payload.as_bytes(), ..NewFrame::default() })
+        .map(|(i, payload)| NewFrame {
+            id: MessageId::new(FIRST_ID + i as u128),
+            payload: payload.as_bytes(),
+            ..NewFrame::default()
+        })
         .collect()
 }
 

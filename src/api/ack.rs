@@ -50,7 +50,7 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
     Status::parse(status).map_or_else(|| unknown_status(status.unwrap_or_default()), Ok)
 }
 
-/// Returns the time until a message is delivered again, in microseconds.
+/// Returns the time until a message is delivered again.
 fn parse_delay(delay: Option<Interval>) -> Result<Option<Micros>> {
     let now = clock::now();
     match delay.map(|delay| delay.after(now).saturating_since(now)) {

@@ -14,7 +14,7 @@ use queen_core::types::{Micros, Timestamp};
 /// Maximum number of time buckets that `queen.rate` returns, so that a mistyped argument cannot fill the disk with
 /// rows.
 const MAX_BUCKETS: usize = 100_000;
-/// Minimum length of a time bucket, in microseconds.
+/// Minimum length of a time bucket.
 const MIN_BUCKET: Micros = Micros::from_seconds(1);
 
 arguments! {

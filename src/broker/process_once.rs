@@ -54,7 +54,8 @@ pub fn is_marked(tables: &Tables, mark: Mark<'_>) -> bool {
     processed_mark::rivals(tables, mark).iter().any(|rival| rival.open_writer.is_none())
 }
 
-/// Stores the mark and returns true, unless it has a rival. Waits for a rival that is not committed.
+/// Stores the mark and returns true, unless its consumer has marked the message for one of the same groups. Waits
+/// for such a mark that is not committed.
 pub fn mark_if_new(tables: &Tables, mark: Mark<'_>) -> bool {
     let snapshot = StatementSnapshot::of_transaction();
     loop {
@@ -76,7 +77,7 @@ pub fn mark_if_new(tables: &Tables, mark: Mark<'_>) -> bool {
     }
 }
 
-/// Excludes the calls that could insert a rival, and no others.
+/// Makes the calls wait that would mark the same consumer and message for one of the same groups, and no other calls.
 fn lock(mark: Mark<'_>) -> [Option<Guard>; 2] {
     let ids = [mark.tenant.to_le_bytes(), mark.message_id.to_le_bytes()];
     let message = xxh3_64_with_seed(mark.consumer.as_bytes(), xxh3_64(ids.as_flattened()));

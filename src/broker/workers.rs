@@ -25,7 +25,7 @@ const RUNS: i32 = 2;
 /// The answer to a worker.
 pub struct Kept {
     pub status: Status,
-    /// Microseconds until it must call again.
+    /// The time until it must call again.
     pub again_in: Micros,
 }
 

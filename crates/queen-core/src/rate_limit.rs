@@ -1,4 +1,4 @@
-//! The sliding window of the options `rateLimit` and `ratePeriodSeconds`. Times are in microseconds.
+//! The sliding window of the options `rateLimit` and `ratePeriodSeconds`.
 //!
 //! A group's deliveries are numbered. With a limit of 14, the next one is allowed once the 14th before it has left the
 //! window. So only the pops just above that number matter, however high the limit is.

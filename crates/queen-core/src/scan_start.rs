@@ -2,7 +2,7 @@
 //!
 //! While an old snapshot blocks VACUUM, the entries of deleted rows pile up at the start of an index that is sorted by
 //! time. So a scan starts at a bound that the previous one has left. A full scan now and then finds rows that were
-//! written below the bound. Times are in microseconds.
+//! written below the bound.
 
 use crate::types::{Micros, Timestamp};
 
@@ -16,7 +16,7 @@ const MAX_PAUSE: Micros = Micros::from_minutes(1);
 /// What one scan leaves for the next. The default leads to a full scan.
 #[derive(Clone, Copy, Debug)]
 pub struct ScanStart {
-    /// The time below which the scan skips all entries, or `i64::MIN` in a full scan.
+    /// The time below which the scan skips all entries, or `Timestamp::MIN` in a full scan.
     pub from: Timestamp,
     /// The time at which the next full scan is due.
     pub full_scan_at: Timestamp,

@@ -8,7 +8,7 @@ use crate::types::Timestamp;
 /// The transactions that had ended when a snapshot was taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SeenTransactions {
-    /// The time of the snapshot, in microseconds since 2000-01-01 UTC.
+    /// The time of the snapshot.
     pub at: Timestamp,
     /// All transactions with lower ids had ended.
     xmin: u32,

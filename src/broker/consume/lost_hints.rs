@@ -17,7 +17,7 @@ use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, TenantId,
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
-/// A hint that is due within this many microseconds is not lost. Pops put a damaged partition off for almost as long.
+/// A hint that is due within this time is not lost. Pops put a damaged partition off for almost as long.
 const GRACE: Micros = DAMAGED_RETRY_INTERVAL.saturating_add(Micros::from_seconds(1));
 
 /// Checks the next partitions of all tenants. If `caller` is a tenant, the warnings name only its queues. The caller

@@ -18,7 +18,7 @@ use queen_core::options::Interface;
 use queen_core::types::{LeaseId, Micros, Steady, TenantId};
 use std::cell::Cell;
 
-/// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
+/// Time that a consumer reserves for acknowledging its messages before their lease ends.
 const LEASE_END_MARGIN: Micros = Micros::from_millis(250);
 const DEFAULT_GATHER_MS: i32 = 4;
 /// After a batch of at least this many messages, the default time to gather is halved, because even larger batches

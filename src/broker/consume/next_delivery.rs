@@ -23,7 +23,7 @@ use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
-/// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
+/// The earliest time at which a pop may find messages. `None` means that only
 /// another transaction's commit can make messages available.
 pub type NextDelivery = Option<Timestamp>;
 

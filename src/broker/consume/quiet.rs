@@ -16,7 +16,7 @@ use crate::tables::storage::delivery_hint;
 use queen_core::types::{GroupNo, Micros, Timestamp};
 use std::convert::Infallible;
 
-/// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as
+/// The longest time without a check. It is shorter than the silence after which a group counts as
 /// having no consumer, and limits the delay for hints that were written with SQL.
 const LONGEST: Micros = queen_core::delivery::behind::SILENCE.divided_by(2);
 /// The time between two checks of a group that is not quiet.

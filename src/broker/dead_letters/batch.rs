@@ -14,7 +14,7 @@ use queen_core::types::Micros;
 
 const MAX_LETTERS: i32 = 250;
 const MAX_BYTES: usize = 2 << 20;
-/// After this time in microseconds, a batch takes no further dead letter.
+/// After this time, a batch takes no further dead letter.
 const MAX_TIME: Micros = Micros::from_millis(20);
 /// The time does not count for so many, and so many are replayed singly after an error.
 const FEW: usize = 50;

@@ -48,7 +48,7 @@ use std::rc::Rc;
 /// Prefix of the deduplication key (`transaction_id`) of a failed message that is copied to a dead letter queue.
 pub const COPY_PREFIX: &str = "dead:";
 
-/// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
+/// Describes which message a consumer group could not process, and why.
 pub struct Failure<'a> {
     pub offset: Offset,
     /// The error text that the consumer has reported.
@@ -101,7 +101,7 @@ pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
 /// The stored message from which a dead letter is created.
 pub struct Found {
     pub frame: OwnedFrame,
-    /// Time at which the message was stored, in microseconds since 2000-01-01 UTC.
+    /// Time at which the message was stored.
     pub stored_at: Timestamp,
 }
 

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 /// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
 const LOCKED_RETRY_MS: i64 = 20;
-/// Pause of a plan whose batch did not get a lock in time or has met invalid keys, in microseconds.
+/// Pause of a plan whose batch did not get a lock in time or has met invalid keys.
 const BLOCKED_PAUSE: Micros = Micros::from_millis(250);
 
 /// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns

@@ -26,7 +26,7 @@ use queen_core::types::{FlowId, MessageId, Micros, Steady, TenantId};
 use std::cell::LazyCell;
 use std::time::Duration;
 
-/// Length of a turn, during which no timer fires, in microseconds.
+/// Length of a turn, during which no timer fires.
 const TURN: Micros = Micros::from_millis(25);
 /// The most time that lengthens a pause. A turn takes longer only if the machine stands still.
 const MAX_WASTED: Micros = Micros::from_millis(500);

@@ -21,16 +21,16 @@ use std::time::Duration;
 /// Time between two looks at the positions of groups.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Length of such a look, in microseconds. The next one goes on with the other partitions.
+/// Length of such a look. The next one goes on with the other partitions.
 const LOOK_TIME: Micros = Micros::from_millis(10);
 
 /// Number of flows that a look wakes for one line.
 const MAX_WOKEN: usize = 100;
 
-/// How long the number of open flows holds, in microseconds.
+/// How long the number of open flows holds.
 const COUNT_INTERVAL: Micros = Micros::from_seconds(1);
 
-/// Long pauses end at a multiple of this many microseconds, because scattered checks would keep a background worker running.
+/// Long pauses end at a multiple of this, because scattered checks would keep a background worker running.
 const SHARED_CHECK: Micros = Micros::from_minutes(1);
 
 thread_local! {

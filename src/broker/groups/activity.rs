@@ -16,7 +16,7 @@ thread_local! {
     static SEEN: NewestRowCache<GroupNo, Timestamp> = const { NewestRowCache::new() };
 }
 
-/// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
+/// Returns how far the stored activity may lag behind: a tenth of the idle time.
 pub fn max_lag(queue: &Queue) -> Micros {
     Micros::from_seconds(queue.options.group_idle_seconds.into()) / 10
 }

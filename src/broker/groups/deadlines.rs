@@ -5,7 +5,7 @@ use queen_core::types::Timestamp;
 use queen_core::deadline;
 use queen_core::options::QueueOptions;
 
-/// Returns the deadline in these headers, in microseconds since 2000-01-01 UTC. Ignores an invalid one, which can exist if
+/// Returns the deadline in these headers. Ignores an invalid one, which can exist if
 /// the message was pushed while the queue's option `deadlines` was off.
 pub fn deadline_of(headers: Option<&[u8]>) -> Option<Timestamp> {
     deadline::from_headers(headers?).ok()?.map(Timestamp::from_unix_micros)

@@ -87,7 +87,7 @@ pub fn begin_poll(tables: &Tables, tenant: TenantId, group: &str, filter: &Queue
     })
 }
 
-/// Returns from which time on the queue's messages are for a group that it lacks. `i64::MIN` stands for all of them.
+/// Returns from which time on the queue's messages are for a group that it lacks. `Timestamp::MIN` stands for all of them.
 pub fn asked_since(tables: &Tables, queue: &Queue, group: &str) -> Option<Timestamp> {
     requests(tables, queue, group).map(|since| if since.precedes_queue { Timestamp::MIN } else { since.at }).min()
 }

@@ -18,7 +18,7 @@ use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Timestamp};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
-/// How long a shortcut lasts for each kept partition, in microseconds. The complete passes then cost as much as
+/// How long a shortcut lasts for each kept partition. The complete passes then cost as much as
 /// [`ALWAYS_TRIED`] visits in every round.
 const SHORTCUT_PER_PARTITION: Micros = Micros::from_millis(300);
 const LONGEST_SHORTCUT: Micros = Micros::from_hours(1);

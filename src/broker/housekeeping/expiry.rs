@@ -25,7 +25,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::types::{Micros, Offset, PartitionNo, Steady, Timestamp};
 use std::cell::{LazyCell, OnceCell};
 
-/// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
+/// Time that a partition gets even if its turn comes at the end of a step.
 const SHORTEST_TURN: Micros = Micros::from_millis(25);
 
 /// Deletes a queue's expired messages, from where `bookmarks` say. Returns `false` if it has to stop at `until`.

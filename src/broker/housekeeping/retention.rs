@@ -27,7 +27,7 @@ pub struct Removed {
     pub segments: i64,
     pub messages: i64,
     pub partitions: i64,
-    /// How long deleting them took, and a complete pass over many that are kept, in microseconds.
+    /// How long deleting them took, and a complete pass over many that are kept.
     pub took: Micros,
     /// Whether a partition's turn has ended before all its expired messages were deleted.
     pub has_left_some: bool,

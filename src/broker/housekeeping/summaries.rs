@@ -20,7 +20,7 @@ use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
 use queen_core::types::{Micros, PartitionNo, QueueNo, Steady, Timestamp};
 
-/// A round summarizes a partition this many microseconds after its last append.
+/// A round summarizes a partition this long after its last append.
 const QUIET_TIME: Micros = Micros::from_seconds(15);
 /// A partition with more new messages stays active, because measuring them would hold timers up. Few can be so long.
 const MAX_NEW_MESSAGES: i64 = 20_000;

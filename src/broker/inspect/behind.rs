@@ -15,7 +15,7 @@ use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
-/// A group counts as limited for this many microseconds longer, so that the reason does not change just before each pop.
+/// A group counts as limited for this much longer, so that the reason does not change just before each pop.
 const RATE_LIMIT_SLACK: Micros = Micros::from_seconds(1);
 
 /// What waits for a group in all partitions.

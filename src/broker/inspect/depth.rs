@@ -17,7 +17,7 @@ use crate::tables::storage::removed_messages;
 use queen_core::types::{LeaseId, Timestamp};
 use std::collections::BTreeSet;
 
-/// The numbers of messages in all partitions of a queue, by state. Times are microseconds since 2000-01-01 UTC.
+/// The numbers of messages in all partitions of a queue, by state.
 #[derive(Default, PartialEq)]
 pub struct Depth {
     pub partitions: i64,

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 
-/// The bucket boundaries of the histogram [`GroupLag::distribution`], in microseconds: a second, 10 seconds, a minute,
+/// The bucket boundaries of the histogram [`GroupLag::distribution`]: a second, 10 seconds, a minute,
 /// 10 minutes and an hour.
 const LIMITS: [Micros; 5] = [
     Micros::from_seconds(1),
@@ -32,7 +32,7 @@ fn times_of(band: usize, now: Timestamp) -> RangeInclusive<Timestamp> {
     earliest..=if band == 1 { Timestamp::MAX } else { now - LIMITS[band - 2] }
 }
 
-/// How far a consumer group is behind. Times are microseconds since 2000-01-01 UTC.
+/// How far a consumer group is behind.
 pub struct GroupLag {
     /// The consumer group, or `None` if the queue has no group. In a queue without a group, all messages are pending.
     pub group: Option<Subscription>,

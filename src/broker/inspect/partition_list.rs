@@ -29,7 +29,7 @@ pub enum Sort {
     Lag,
 }
 
-/// One partition in the result of a [`PartitionList`]. Times are microseconds since 2000-01-01 UTC.
+/// One partition in the result of a [`PartitionList`].
 pub struct ListedPartition<'a> {
     pub partition: &'a Partition,
     pub stored: &'a StoredRange,

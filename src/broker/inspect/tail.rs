@@ -12,14 +12,13 @@ use queen_core::tail_position::TailPosition;
 use queen_core::types::{Micros, Offset, PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
+/// Maximum time that [`committed_since`] expects between the append of a message and its commit. A
 /// client that polls for newly committed messages gets none that were appended over 24 hours before its previous poll,
 /// because their XIDs could look recent after a wraparound. XIDs do not wrap around within 24 hours.
 const MAX_TRANSACTION_TIME: Micros = Micros::from_days(1);
 
 /// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {
-    /// The partition id and the offset of each message.
     pub addresses: Vec<(PartitionId, Offset)>,
     /// Number of new messages that were left out of the result because of the limit `max_rows`.
     pub skipped: i64,

@@ -32,7 +32,7 @@ pub(super) fn places(stored: &Stored) -> Result<HashMap<MessageId, Place>> {
     Ok((0..parsed.len()).filter_map(|i| Some((parsed.id(i)?, place(i)))).collect())
 }
 
-/// Returns the microseconds until the last of the groups may get a message again that it has given back.
+/// Returns the time until the last of the groups may get a message again that it has given back.
 pub fn rest_of_pause(readers: &[Consumer<'_>], offset: Offset) -> Micros {
     let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(offset) {
         State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_since(clock::now()),

@@ -39,7 +39,7 @@ use queen_core::options::{ConcurrencyLimits, QueueOptions};
 use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionNo, TenantId, Timestamp};
 use std::rc::Rc;
 
-/// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
+/// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody.
 pub const RECHECK: Micros = Micros::from_seconds(1);
 
 /// A consumer group in one partition.

@@ -21,7 +21,7 @@ use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
 use queen_core::types::{GroupNo, Micros, Offset, PartitionNo, QueueNo, Timestamp};
 
-/// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
+/// How often a waiting consumer looks at due messages that another transaction is changing.
 const IN_USE_RECHECK: Micros = Micros::from_millis(50);
 
 /// A position that no other session can move as long as this value lives.

@@ -184,7 +184,7 @@ impl<'a> Readers<'a> {
     }
 }
 
-/// The offsets of a partition's stored messages. Times are microseconds since 2000-01-01 UTC.
+/// The offsets of a partition's stored messages.
 pub struct StoredRange {
     pub pid: PartitionNo,
     /// Offset of the first message that retention has not deleted.

@@ -105,7 +105,7 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
     }
 }
 
-/// Time for which a backend expects other pushes after it has found a partition locked, in microseconds.
+/// Time for which a backend expects other pushes after it has found a partition locked.
 const CONTENDED_FOR: Micros = Micros::from_millis(100);
 
 /// Returns whether this backend has lately found another partition locked. Pushes then meet too rarely in each partition

@@ -22,7 +22,7 @@ thread_local! {
 }
 
 /// Records the number of other pushes that were open beside this one.
-pub fn note_company(others: usize) {
+pub fn note_concurrent_pushes(others: usize) {
     if others >= CROWD {
         CROWDED_PUSHES.set(CROWD_LASTS);
     }
@@ -104,7 +104,7 @@ impl LonePushes<'_, '_> {
         match append_offers::offer(partition.pid, messages, wait, bell, try_lock) {
             Offer::Withdrawn(lock) => Some(lock),
             Offer::Stored { offset, offers } => {
-                note_company(offers);
+                note_concurrent_pushes(offers);
                 for ((result, frame), offset) in self.results.iter_mut().zip(messages.frames()).zip(offset.onward()) {
                     *result =
                         Some(Pushed { message_id: frame.id, partition_id: partition.id, offset, duplicate: false });

@@ -48,7 +48,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until the next search for due messages, if another session is already appending them to their queues.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The later
+/// Minimum and maximum pause before retrying a scheduled message that could not be appended. The later
 /// a scheduled message is, the longer queen waits after failing to append it: a message that is 5 seconds late is
 /// retried after 5 seconds. After a mere lock timeout, the pause is the shortest.
 const RETRY_PAUSE: (Micros, Micros) = (Micros::from_seconds(1), Micros::from_seconds(10));
@@ -56,7 +56,7 @@ const RETRY_PAUSE: (Micros, Micros) = (Micros::from_seconds(1), Micros::from_sec
 /// How far ahead SQL can schedule a message unless `queen.timer_horizon_days` is set: ten years.
 const SQL_HORIZON_DAYS: i32 = 3653;
 
-/// Each search reads the timers of this many past microseconds again, because their transactions may have been open.
+/// Each search reads the timers of this past time again, because their transactions may have been open.
 const SEARCH_OVERLAP: Micros = Micros::from_seconds(1);
 
 thread_local! {

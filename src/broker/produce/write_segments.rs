@@ -135,7 +135,7 @@ impl Writer<'_> {
     fn take_offers(&self, own: &[NewFrame<'_>], before: End) -> Vec<Taken> {
         let Writer { tables, queue, partition, sealer, .. } = *self;
         let predecessors = turn::predecessors();
-        shared_append::note_company(predecessors.len());
+        shared_append::note_concurrent_pushes(predecessors.len());
         // A taken offer cannot be cancelled, so lock the tables first.
         if !(self.may_share
             && append_offers::any()
@@ -163,7 +163,7 @@ impl Writer<'_> {
                 })
         });
         append_offers::place(&taken, before.tail.offset + 1 + own.len() as i64, &predecessors);
-        shared_append::note_company(taken.len());
+        shared_append::note_concurrent_pushes(taken.len());
         taken
     }
 

@@ -35,7 +35,7 @@ struct LeaseAcks<'a> {
 ///
 /// To prevent deadlocks, first locks the consumer groups' cursors in partitions that are consumed in order, and then
 /// the acknowledged messages in partitions that are consumed in parallel. Consumer group cursors and acknowledged
-/// messages are each locked in order of group name, then of numeric partition id.
+/// messages are each locked in order of group name, then of partition number.
 pub fn settle_all(
     tables: &Tables,
     tenant: TenantId,

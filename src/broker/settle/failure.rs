@@ -32,7 +32,7 @@ pub struct Ack<'a> {
     pub status: Status,
     pub error: Option<&'a str>,
     pub reason: Option<&'a str>,
-    /// Pause before the message is delivered again, in microseconds, or `None` if the queue's options decide.
+    /// Pause before the message is delivered again, or `None` if the queue's options decide.
     pub delay: Option<Micros>,
     pub job: Option<&'a str>,
     pub traceback: Option<&'a str>,

@@ -196,7 +196,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32
             }
         }
     }
-    // To avoid deadlocks, lock the consumer groups' cursors in order of group name and numeric partition id.
+    // To avoid deadlocks, lock the consumer groups' cursors in order of group name and partition number.
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {

@@ -28,7 +28,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// PostgreSQL cannot prune a transaction's own row versions, so each renewal passes all earlier ones. After this many in
-/// quick succession, a renewal adds [`RENEWAL_SLACK`] microseconds, during which the next ones write nothing.
+/// quick succession, a renewal adds [`RENEWAL_SLACK`], during which the next ones write nothing.
 const MAX_EXACT_RENEWALS: usize = 100;
 const RENEWAL_SLACK: Micros = Micros::from_seconds(1);
 

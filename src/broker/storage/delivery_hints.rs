@@ -40,9 +40,9 @@ use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
 pub const WINDOW_FULL: i32 = 100;
-/// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
+/// Time for which pops skip a partition after they have found damaged messages there.
 pub const DAMAGED_RETRY_INTERVAL: Micros = Micros::from_minutes(1);
-/// Age, in microseconds, at which a pop replaces the delivery hint that pointed it to a partition instead of reusing
+/// Age at which a pop replaces the delivery hint that pointed it to a partition instead of reusing
 /// it. An old delivery hint slows pops down, because their index scans start at the oldest hint and read all later
 /// deleted hints that await VACUUM.
 const MAX_HINT_AGE: Micros = Micros::from_seconds(1);
@@ -281,7 +281,7 @@ pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: Timestamp) -> 
     taken
 }
 
-/// Leases that end within the same interval, in microseconds, share one hint at its end.
+/// Leases that end within the same interval share one hint at its end.
 const SHARED_HINT_INTERVAL: Micros = Micros::from_millis(100);
 /// Retries share hints in the same way if their pause is longer than this, so that the interval hardly adds to it.
 const LONG_PAUSE: Micros = SHARED_HINT_INTERVAL.times(50);
@@ -336,7 +336,7 @@ fn add_shared(consumer: &Consumer<'_>, time: Timestamp) {
     }
 }
 
-/// Maximum time, in microseconds, for which pops stay with a partition that is consumed in parallel before other
+/// Maximum time for which pops stay with a partition that is consumed in parallel before other
 /// partitions get a turn.
 const TURN: Micros = Micros::from_millis(100);
 

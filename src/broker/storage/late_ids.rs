@@ -13,7 +13,7 @@ use queen_core::segment::{Segment, transaction_hash};
 use queen_core::types::{MessageId, Micros, Offset, PartitionNo, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
+/// A search by message id reads the messages stored up to this long after the timestamp in the id. The
 /// lookup table `transaction_id` lists the messages that a search by timestamp cannot find: those stored more than 10
 /// ms after their id was generated, and those whose producer chose their transaction id.
 pub const MAX_DELAY_TO_FIND_BY_TIME: Micros = Micros::from_millis(10);

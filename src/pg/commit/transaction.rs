@@ -67,7 +67,7 @@ struct State {
     has_triggers: bool,
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(QueueNo, usize)>,
-    /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
+    /// Time at which this transaction wants a background worker to run.
     worker_due_at: Option<Timestamp>,
     /// Whether this module must flush the commit record after PostgreSQL has released the locks.
     flush_later: bool,

@@ -6,7 +6,7 @@ use crate::pg::shared::atomic_time::AtomicSteady;
 use queen_core::types::{Micros, QueueNo};
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// Microseconds. Workers and timers try again much sooner.
+/// Workers and timers try again much sooner.
 const SHOWN_FOR: Micros = Micros::from_minutes(5);
 
 #[derive(Default)]

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 const MAX_KEYS: usize = 20_000;
-/// In microseconds. A restore and logical replication write rows without [`announce`].
+/// A restore and logical replication write rows without [`announce`].
 const MAX_AGE: Micros = Micros::from_seconds(1);
 
 /// By key: the [`queue_generation`] and the time from before the lookup, and its result.

@@ -6,7 +6,7 @@ use queen_core::scan_start::ScanStart;
 use queen_core::types::{GroupNo, Micros, PartitionNo, Timestamp};
 use std::cell::RefCell;
 
-/// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
+/// Maximum time by which the `due_at` of a new row may lie in the past when other sessions can first
 /// see it. Only a full scan is sure to find an older one.
 pub const MAX_WRITE_DELAY: Micros = Micros::from_millis(100);
 /// Number of ranges at which a backend forgets all of them.

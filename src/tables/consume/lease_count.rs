@@ -10,17 +10,17 @@ use crate::pg::rows::table::Tables;
 use crate::tables::common::scan_starts::MAX_REMEMBERED;
 use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::unix_time;
-use queen_core::id::{lease_id, unix_micros};
+use queen_core::id::{lease_id, time_of};
 use queen_core::scan_start::ScanStart;
 use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-/// How long a lease may grow under a limit, in microseconds. Each count reads the leases of this past time again.
+/// How long a lease may grow under a limit. Each count reads the leases of this past time again.
 const MAX_GROWTH: Micros = Micros::from_seconds(1);
-/// Remembered leases are read again in one scan if at most this many microseconds lie between them. Longer gaps are
+/// Remembered leases are read again in one scan if at most this time lies between them. Longer gaps are
 /// skipped, because dead rows fill them while an old snapshot blocks VACUUM.
-const MAX_GAP: u64 = 10_000;
+const MAX_GAP: Micros = Micros::from_millis(10);
 /// Maximum number of remembered rows that one scan checks, so that a count can stop when it has found enough room.
 const MAX_RUN: usize = 32;
 
@@ -171,10 +171,10 @@ impl Leases {
 
 /// Returns how many of the first rows one scan reads again. It never parts the rows of one lease.
 fn run_length(rows: &[Row]) -> usize {
-    let began = |row: &Row| unix_micros(row.lease).unwrap_or(0);
+    let began = |row: &Row| time_of(row.lease).unwrap_or(Timestamp::from_unix_micros(0));
     let ends_run = |&n: &usize| {
         let (row, next) = (&rows[n - 1], &rows[n]);
-        row.lease != next.lease && (n >= MAX_RUN || began(next).abs_diff(began(row)) > MAX_GAP)
+        row.lease != next.lease && (n >= MAX_RUN || began(next).distance_from(began(row)) > MAX_GAP)
     };
     (1..rows.len()).find(ends_run).unwrap_or(rows.len())
 }

@@ -3,7 +3,7 @@
 use crate::pg::calls::spi;
 use queen_core::types::Timestamp;
 
-/// Returns when the database was updated from `release`, in microseconds since 2000-01-01 UTC, or `None` if it never
+/// Returns when the database was updated from `release`, or `None` if it never
 /// had this release.
 pub fn updated_from(release: &str) -> Option<Timestamp> {
     let statement = "SELECT max(at) FROM queen.version_history WHERE updated_from = $1";

@@ -213,7 +213,7 @@ impl Listed {
     }
 }
 
-/// Selects one page of a list of dead letters. Times are microseconds since 2000-01-01 UTC.
+/// Selects one page of a list of dead letters.
 #[derive(Default)]
 pub struct Page {
     /// Selects only dead letters that failed at or after this time.

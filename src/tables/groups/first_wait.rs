@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
 const AT: Column<Timestamp> = Column::at(3);
 
-/// How far the last recorded wait may lag behind, in microseconds.
+/// How far the last recorded wait may lag behind.
 const MAX_LAG: Micros = Micros::from_hours(1);
 /// After this time without a wait, a group is not expected any more. `queen.status` has the same number.
 const ABANDONED_AFTER: Micros = MAX_LAG.times(24);

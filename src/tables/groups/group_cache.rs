@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 const MAX_QUEUES: usize = 1000;
 const MAX_POSITIONS: usize = 1000;
-/// In microseconds. A restore and logical replication write rows without counting them.
+/// A restore and logical replication write rows without counting them.
 const MAX_AGE: Micros = Micros::from_seconds(1);
 
 pub struct Groups {

@@ -454,7 +454,7 @@ pub fn resume(tables: &Tables, gid: GroupNo) -> bool {
     })
 }
 
-/// Returns the time at which the group was last resumed, or `i64::MIN` if it was never resumed. When queen decides
+/// Returns the time at which the group was last resumed, or `Timestamp::MIN` if it was never resumed. When queen decides
 /// whether to pause a group for too many dead letters, it counts only those since the group was last resumed. Returns
 /// `None` if the group is already paused or does not exist.
 pub fn counts_since(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {

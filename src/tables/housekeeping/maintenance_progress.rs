@@ -57,9 +57,9 @@ impl Held {
     }
 }
 
-/// Progress of automatic maintenance. Times are in microseconds since 2000-01-01 UTC. Durations are in microseconds.
+/// Progress of automatic maintenance.
 pub struct Progress {
-    /// Id of the queue with which maintenance continues, or 0 if maintenance starts again with the first queue.
+    /// Id of the queue with which maintenance continues, or `NONE` if maintenance starts again with the first queue.
     pub qid: QueueNo,
     pub bookmarks: Bookmarks,
     /// The queue and partition with which the summaries go on, after retention.

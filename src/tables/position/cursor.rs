@@ -37,7 +37,7 @@ const NOT_BEFORE: Column<Option<Timestamp>> = Column::at(10);
 const HINT_AT: Column<Option<Timestamp>> = Column::at(11);
 const INDEXED_LEASE_ID: Column<Option<LeaseId>> = Column::at(12);
 
-/// The state of a consumer group in a partition. Times are microseconds since 2000-01-01 UTC.
+/// The state of a consumer group in a partition.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     pub gid: GroupNo,
@@ -237,7 +237,7 @@ pub enum LockedCursor {
 
 /// Locks a group's cursor, or returns [`LockedCursor::Busy`] without locking if the callback `is_busy` returns `true`.
 ///
-/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition id. The lock order
+/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition number. The lock order
 /// uses group names, not group ids, because a lease can span queues, and a group has a different id in each queue.
 pub fn lock_unless(
     tables: &Tables,
@@ -284,7 +284,7 @@ pub fn lock_unless(
 
 thread_local! {
     static LAST_SEQ: NewestRowCache<(GroupNo, PartitionNo), i64> = const { NewestRowCache::new() };
-    /// The leases that this transaction has created or changed, as (group id, partition id, lease id).
+    /// The leases that this transaction has created or changed.
     static OWN_LEASES: RefCell<HashSet<(GroupNo, PartitionNo, LeaseId)>> = RefCell::default();
 }
 

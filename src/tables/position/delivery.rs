@@ -32,8 +32,7 @@ pub(in crate::tables) const BY_LEASE: usize = 1;
 const LEASED: Value<'_> = Value::Bool(false);
 const RESTING: Value<'_> = Value::Bool(true);
 
-/// The offsets of consecutive messages that a group has received together, and the state of their delivery. Times are
-/// microseconds since 2000-01-01 UTC.
+/// The offsets of consecutive messages that a group has received together, and the state of their delivery.
 #[derive(Clone, Copy)]
 pub struct Delivery {
     pub gid: GroupNo,

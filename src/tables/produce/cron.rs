@@ -27,7 +27,7 @@ impl<'a> Key<'a> {
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND timer_key = chr(10) || $3";
 
-/// A schedule. Times are microseconds since 2000-01-01 UTC.
+/// A schedule.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Schedule {
     pub cron: String,

@@ -20,10 +20,10 @@ const BY_ID: usize = 0;
 const BY_SERIES: usize = 1;
 const BY_CHECK: usize = 2;
 
-/// The least time between two checks of a duplicate's id, in microseconds.
+/// The least time between two checks of a duplicate's id.
 pub const CHECK_INTERVAL: Micros = Micros::from_hours(1);
 
-/// A timer can be replaced for ever, so its former ids end this many microseconds after their time.
+/// A timer can be replaced for ever, so its former ids end this long after their time.
 const REPLACED_KEPT_FOR: Micros = Micros::from_days(7);
 
 pub struct Alias {

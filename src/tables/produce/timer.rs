@@ -20,7 +20,7 @@ use queen_core::types::{MessageId, Micros, TenantId, Timestamp, TraceId};
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
 
-/// A scheduled message. Times are microseconds since 2000-01-01 UTC.
+/// A scheduled message.
 pub struct Timer {
     pub tenant: TenantId,
     pub queue: String,
@@ -235,7 +235,7 @@ pub fn insert_all(timers: &[NewTimer<'_>]) {
 }
 
 /// Returns the id of the earliest timer without a key that has the destination and the transaction id of `like`,
-/// and is stored less than `window` microseconds before it.
+/// and is stored less than `window` before it.
 pub fn find_repeated(like: &NewTimer<'_>, window: Micros) -> Option<MessageId> {
     thread_local! {
         static FIND: Prepared = const { Prepared::new(STATEMENT) };

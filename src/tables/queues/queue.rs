@@ -39,7 +39,7 @@ pub struct Queue {
     pub setup: Rc<Setup>,
 }
 
-/// Maximum age of a cached result that [`find_recent`] returns, in microseconds.
+/// Maximum age of a cached result that [`find_recent`] returns.
 const MAX_AGE: Micros = Micros::from_seconds(1);
 
 type Parsed = (Rc<QueueOptions>, Rc<Setup>);

@@ -19,11 +19,11 @@ const GID: Column<GroupNo> = Column::at(0);
 const DUE_AT: Column<Timestamp> = Column::at(1);
 const PID: Column<PartitionNo> = Column::at(2);
 
-/// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
+/// An index scan of the table `ready` that takes longer than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: Micros = Micros::new(500);
-/// Approximate duration of an index lookup for one consumer group, in microseconds.
+/// Approximate duration of an index lookup for one consumer group.
 const LOOKUP_TIME: Micros = Micros::new(5);
-/// How many microseconds ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
+/// How far ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
 /// slow.
 const SHORT_RANGE: Micros = Micros::from_seconds(1);
 
@@ -326,7 +326,7 @@ pub fn recent_of_partition(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> V
     found.into_iter().filter(|(_, is_changing)| !is_changing).map(|(hint, _)| due(hint)).collect()
 }
 
-/// Returns the lowest group id from `gid` on that may have messages now or later, or `i64::MAX` if there is none, so
+/// Returns the lowest group id from `gid` on that may have messages now or later, or `GroupNo::MAX` if there is none, so
 /// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
 /// consumer group, that the caller would need without this function.
 ///

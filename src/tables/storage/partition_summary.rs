@@ -68,7 +68,7 @@ impl SubAssign for Totals {
     }
 }
 
-/// The times are those of the first and the last segment, or `i64::MIN` if there is none.
+/// The times are those of the first and the last segment, or `Timestamp::MIN` if there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     pub pid: PartitionNo,

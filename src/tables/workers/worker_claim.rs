@@ -7,7 +7,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};
 use queen_core::types::{Micros, TenantId, Timestamp};
 
-/// Time for which a claim that is not renewed is kept, in microseconds.
+/// Time for which a claim that is not renewed is kept.
 pub(in crate::tables) const KEPT_FOR: Micros = Micros::from_hours(1);
 
 /// A worker, and what it declares.

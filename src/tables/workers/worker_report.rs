@@ -27,7 +27,7 @@ const QUEUES: Column<&str> = Column::at(9);
 const STUCK: Column<i32> = Column::at(11);
 const JOB_TYPES: Column<&[u8]> = Column::at(12);
 
-/// Time for which a report is kept, in microseconds. The view `workers` has the same limit.
+/// Time for which a report is kept. The view `workers` has the same limit.
 const KEPT_FOR: Micros = Micros::from_hours(1);
 /// Maximum number of workers of a tenant. A further one replaces the one that has been silent longest.
 const MAX_WORKERS: usize = 5000;

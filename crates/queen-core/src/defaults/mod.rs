@@ -126,7 +126,7 @@ impl Defaults {
         Ok(QueueOptions { namespace, task, ..original.merge(&changes.to_string(), Mode::Merge)? })
     }
 
-    /// Returns how long a job waits that no worker can run, in microseconds.
+    /// Returns how long a job waits that no worker can run.
     pub fn unknown_jobs_wait(self) -> Option<Micros> {
         Some(Micros::from_seconds(self.values(&[Worker])["unknownJobsWait"].as_i64()?))
     }

@@ -2,9 +2,9 @@
 
 use crate::types::Micros;
 
-/// A consumer that has shown no sign of life for this many microseconds counts as gone. Libraries report every 10 seconds.
+/// A consumer that has shown no sign of life for this long counts as gone. Libraries report every 10 seconds.
 pub const SILENCE: Micros = Micros::from_seconds(30);
-/// A group is slow only if a message has been due for this many microseconds.
+/// A group is slow only if a message has been due for this long.
 const SLOW: Micros = Micros::from_seconds(5);
 
 /// What is known about a group for which messages wait.
@@ -14,7 +14,7 @@ pub struct Signs {
     pub is_paused: bool,
     /// Number of messages that are due and not taken.
     pub due: i64,
-    /// How long the oldest of them has been due, in microseconds.
+    /// How long the oldest of them has been due.
     pub due_for: Micros,
     /// Number of messages in a pause before their retry.
     pub resting: i64,

@@ -5,7 +5,7 @@
 
 use crate::types::{Micros, Timestamp};
 
-/// A key is late if its next message has waited for more than this many microseconds.
+/// A key is late if its next message has waited for longer than this.
 pub const LATE: Micros = Micros::from_minutes(5);
 /// So many late keys are never a few.
 pub const MANY: usize = 100;

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::rc::Rc;
 
-/// A pop renews its entry after this many microseconds, which is as often as a worker reports.
+/// A pop renews its entry after this time, which is as often as a worker reports.
 pub const POP_RENEWAL: Micros = Micros::from_seconds(10);
 /// An `application_name` that begins so was chosen by a library, and goes on with the host and the process id.
 const NAME_OF_ONE_PROCESS: &str = "queen-jobs ";

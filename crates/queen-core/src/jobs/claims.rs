@@ -2,8 +2,7 @@
 //! run side by side.
 //!
 //! Each worker has a claim, with the version of what it declares. The newest version that has a living worker holds. So
-//! an old worker takes nothing back during a deployment, and gets it back when the deployment is undone. Times are
-//! microseconds.
+//! an old worker takes nothing back during a deployment, and gets it back when the deployment is undone.
 
 use crate::delivery::behind::SILENCE;
 use crate::types::{Micros, Timestamp};

@@ -103,7 +103,7 @@ impl JobResult {
     }
 }
 
-/// Returns how long a reader that has waited for `waited` sleeps before it looks again, in microseconds.
+/// Returns how long a reader that has waited for `waited` sleeps before it looks again.
 pub fn next_look(waited: Micros) -> Micros {
     (waited / 10).clamp(Micros::from_millis(2), Micros::from_millis(250))
 }

@@ -1,4 +1,4 @@
-//! What becomes of a job that a worker cannot run, although one with other code may. Times are microseconds.
+//! What becomes of a job that a worker cannot run, although one with other code may.
 
 use crate::types::{Micros, Offset, PartitionNo};
 

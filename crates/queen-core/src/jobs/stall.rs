@@ -1,4 +1,4 @@
-//! When work counts as stalled: it is open and due, and nothing ends. Times are microseconds.
+//! When work counts as stalled: it is open and due, and nothing ends.
 
 use crate::types::{Micros, Timestamp};
 

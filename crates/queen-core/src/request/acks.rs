@@ -26,7 +26,7 @@ pub struct AckItem {
     pub error: Option<String>,
     /// The reason of the failure, after [`clean_error_text`].
     pub reason: Option<String>,
-    /// Pause before the message is delivered again, in microseconds.
+    /// Pause before the message is delivered again.
     pub delay: Option<Micros>,
     /// Name of the job that has failed.
     pub job: Option<String>,

@@ -34,7 +34,7 @@ pub struct TimerMessage<'a> {
     pub partition: Cow<'a, str>,
     /// The payload, which is valid JSON.
     pub payload: String,
-    /// Time until the message is stored, in microseconds. Can be negative.
+    /// Time until the message is stored. Can be negative.
     pub delay: Micros,
 }
 
@@ -134,7 +134,6 @@ fn text<'a>(raw: Option<&'a RawValue>, problem: &'static str) -> Result<Option<C
     raw::not_null(raw.map(RawValue::get)).map(|raw| raw::text(raw).ok_or(invalid(problem))).transpose()
 }
 
-/// Returns the delay in microseconds.
 fn delay(raw: Option<&RawValue>) -> Result<Micros, PayloadError> {
     let milliseconds = raw.and_then(|raw| raw.get().parse::<f64>().ok());
     // The conversion replaces numbers out of range by the nearest limit.

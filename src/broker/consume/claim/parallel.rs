@@ -219,7 +219,7 @@ impl Pop<'_, '_> {
         for delivery in due.deliveries {
             let is_single = self.comes_singly(&delivery);
             let needs_own_call =
-                self.batches.is_empty() && self.must_come_alone(&delivery) && self.request.budget.has_company();
+                self.batches.is_empty() && self.must_come_alone(&delivery) && self.request.budget.call_has_messages();
             if needs_own_call {
                 self.request.budget.skipped_lone_in = Some(delivery.pid);
             }

@@ -38,7 +38,7 @@ pub(super) enum Next {
 
 #[derive(Clone, Copy)]
 enum Cause {
-    /// The message's deadline, given in microseconds since 2000-01-01 UTC, has passed.
+    /// The message's deadline has passed.
     Expired(Timestamp),
     Deliveries(i32),
 }

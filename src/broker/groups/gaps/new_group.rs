@@ -14,7 +14,7 @@ use queen_core::names::cut;
 use queen_core::types::Micros;
 use std::collections::BTreeSet;
 
-/// Services whose first starts lie within so many microseconds of the first event belong to one deployment.
+/// Services whose first starts lie within this time of the first event belong to one deployment.
 const FIRST_DEPLOYMENT: Micros = Micros::from_hours(1);
 
 /// A line for the log of that process.

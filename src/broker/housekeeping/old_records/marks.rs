@@ -47,7 +47,7 @@ fn search_table(
         horizons.add(tenant, if is_unknown { ANY_GROUP } else { owner }, at);
     };
     let mut distinct = lifetimes.distinct();
-    // If no old mark stays, the patrol alone deletes them from the start.
+    // If all groups have the same lifetime, every old mark has expired. So a scan from the oldest one needs no frontier.
     if distinct.len() == 1 {
         distinct.clear();
         search.patrol = None;

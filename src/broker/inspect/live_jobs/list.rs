@@ -22,7 +22,6 @@ pub struct Job {
     pub queue: String,
     pub group: Option<String>,
     pub partition: String,
-    /// Partition id and offset.
     pub address: Option<(PartitionId, Offset)>,
     /// `None` for a scheduled job.
     pub span: Option<Span>,

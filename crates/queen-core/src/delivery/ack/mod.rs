@@ -121,7 +121,7 @@ pub struct Lease {
     pub id: LeaseId,
     /// Last offset of the leased batch.
     pub batch_end: Offset,
-    /// Time at which the lease expires, in microseconds since the Unix epoch.
+    /// Time at which the lease expires.
     pub expires_at: Timestamp,
 }
 
@@ -250,8 +250,7 @@ impl Caller {
 
 /// Applies all acknowledgments of one call for one partition, consumer group and lease id.
 ///
-/// `lease_id` is the lease id that the consumer has sent. `now` is the current time in microseconds since the Unix
-/// epoch.
+/// `lease_id` is the lease id that the consumer has sent.
 pub fn settle(
     cursor: &Cursor,
     lease_id: Option<LeaseId>,

@@ -76,7 +76,7 @@ impl RetryTiming {
     }
 
     /// Returns whether a failure at the time `now` is final, because the message's first failure, at the time
-    /// `failing_since`, was too long ago. `now` and `failing_since` are in microseconds.
+    /// `failing_since`, was too long ago.
     pub fn is_out_of_time(&self, failing_since: Option<Timestamp>, now: Timestamp) -> bool {
         let elapsed = failing_since.map_or(Micros::ZERO, |since| now.saturating_since(since));
         self.max_elapsed > 0 && elapsed >= Micros::from_seconds(self.max_elapsed)

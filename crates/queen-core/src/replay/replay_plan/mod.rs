@@ -4,7 +4,7 @@
 //! A replay plan puts a fixed list of dead letters back into their queues, at a limited rate. The first few dead
 //! letters are the canary, which tests whether the replay works. After the canary, the plan stops until it is widened,
 //! which means that it may replay the rest. An operator can widen the plan, or it widens itself when consumers have
-//! processed the canary, if this was allowed. Times are microseconds since any fixed date.
+//! processed the canary, if this was allowed.
 
 mod pace;
 #[cfg(test)]
@@ -20,8 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
 
-/// Interval in which a plan checks whether consumers have processed its canary (the first messages of the plan), in
-/// microseconds.
+/// Interval in which a plan checks whether consumers have processed its canary (the first messages of the plan).
 const CANARY_CHECK_INTERVAL: Micros = Micros::from_seconds(1);
 /// Outcomes of messages in the canary that prevent the plan from replaying the other messages by itself.
 const UNCLEAN_OUTCOMES: [&str; 5] = ["failed", "refused", "remaining", "failedAgain", "stillPending"];

@@ -77,7 +77,7 @@ pub fn parse_http_items(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
 /// When a message is stored, and how long it is unique. Only the types of the values are checked.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PushOptions<'a> {
-    /// The delay in microseconds. One beyond the range of the type is cut to it.
+    /// The delay. One beyond the range of the type is cut to it.
     pub delay: Option<Micros>,
     /// The time at which the message is stored.
     pub deliver_at: Option<Cow<'a, str>>,
