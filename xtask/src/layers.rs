@@ -6,8 +6,8 @@
 //!
 //! Tests may use everything.
 
-use crate::guards;
 use crate::rust_paths::{UsedPath, used_paths};
+use crate::{guards, raw_numbers};
 use eyre::{Result, WrapErr, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fs;
@@ -115,13 +115,17 @@ pub fn check(root: &Path) -> Result<()> {
         let mut files = Vec::new();
         read_folder(root, Path::new(rules.folder), &mut files)?;
         let of_extension = files.iter().filter(|_| rules.folder == "src");
-        let unguarded = of_extension.flat_map(|(file, text)| guards::problems(file, text));
-        for problem in problems(rules, &files).into_iter().chain(unguarded) {
+        let in_files =
+            of_extension.flat_map(|(file, text)| [guards::problems(file, text), raw_numbers::problems(file, text)]);
+        for problem in problems(rules, &files).into_iter().chain(in_files.flatten()) {
             eprintln!("{problem}");
             failures += 1;
         }
     }
-    ensure!(failures == 0, "{failures} broken rules; layers.rs and guards.rs in xtask/src/ have the rules");
+    ensure!(
+        failures == 0,
+        "{failures} broken rules; layers.rs, guards.rs and raw_numbers.rs in xtask/src/ have the rules"
+    );
     Ok(())
 }
 

@@ -25,6 +25,7 @@ mod layers;
 mod licences;
 mod package;
 mod postgres;
+mod raw_numbers;
 mod reference;
 mod release;
 mod released;
