@@ -1,10 +1,10 @@
 //! Remembers who has set each option of a queue: an administrator has *chosen* it with `configure`, a worker has *declared* it,
 //! or it is a default.
 //!
-//! With [`Rule::ChosenOptionsWin`], they rank in this order, as in a group. Without it, a worker's explicit setting replaces a
-//! choice, and an option that is reset gets its default.
+//! With [`Rule::ChosenOptionsWin`], they rank in this order, as in a group. [`older_precedence`] has the rules without it.
 
 mod history;
+mod older_precedence;
 mod stored;
 
 use crate::defaults::{Defaults, Rule};
@@ -78,14 +78,6 @@ impl Setup {
         self.set_up_as.is_none() && !self.is_set_up_by_limit(options)
     }
 
-    /// Under older defaults, a limit of deliveries that was chosen before the first worker keeps it from setting the queue up.
-    pub(super) fn is_set_up_by_limit(&self, options: &QueueOptions) -> bool {
-        self.set_up_as.is_none()
-            && options.max_deliveries > 0
-            && self.is_chosen("maxDeliveries")
-            && !self.follows(Rule::ChosenOptionsWin)
-    }
-
     /// Records a worker's default, and applies it unless the option is chosen. The value must be valid.
     pub(super) fn declare(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
         let value = json!(value);
@@ -97,8 +89,8 @@ impl Setup {
 
     /// Records a worker's explicit setting, and applies it unless a choice is final. The value must be valid.
     pub fn declare_explicitly(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
-        if !self.is_final(name) && json!(options)[name] != json!(value) {
-            self.chosen.remove(name);
+        if !self.follows(Rule::ChosenOptionsWin) {
+            self.replace_choice(options, name, &json!(value));
         }
         self.declare(options, name, value);
     }
@@ -215,23 +207,10 @@ impl Setup {
             }
         }
         if !self.follows(Rule::ChosenOptionsWin) {
-            setup.forget_replaced_values(&changes, mode);
+            setup.let_configure_overwrite(&changes, mode);
             setup.recognise_first_libraries(&changes, before, after);
         }
         setup.decided = setup.decided_after(self, &changes, before, after);
         setup
-    }
-
-    /// Under older defaults, `configure` overwrites what workers have set, and the mode `replace` undoes their whole setup.
-    fn forget_replaced_values(&mut self, changes: &Map<String, Value>, mode: Mode) {
-        self.declared.retain(|name, _| mode == Mode::Merge && !changes.contains_key(name));
-        if mode == Mode::Replace {
-            self.set_up_as = None;
-        }
-        // Resetting one of these leaves both to the first worker.
-        if changes.get("retentionEnabled").or(changes.get("completedRetentionSeconds")).is_some_and(Value::is_null) {
-            self.chosen.remove("retentionEnabled");
-            self.chosen.remove("completedRetentionSeconds");
-        }
     }
 }
