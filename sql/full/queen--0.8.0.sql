@@ -11648,6 +11648,25 @@ COMMENT ON FUNCTION queen.flow_row(uuid) IS
 Example: SELECT * FROM queen.flow_row(NULL);';
 REVOKE ALL ON FUNCTION queen.flow_row(uuid) FROM PUBLIC;
 
+-- functions/internal/follows_rule.sql
+
+-- Part of status and of the lists of jobs: returns whether the defaults of the database have a rule.
+--
+-- Arguments:
+--   rule  The name of a variant of queen-core's Rule.
+-- Example: SELECT queen.follows_rule('WaitReasonIsError');
+-- Tables: queen.compatible_release (read).
+-- Locks: None.
+CREATE FUNCTION queen.follows_rule(rule text)
+    RETURNS boolean
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_follows_rule';
+
+COMMENT ON FUNCTION queen.follows_rule(text) IS
+'Part of status and of the lists of jobs: returns whether the defaults of the database have a rule.
+Example: SELECT queen.follows_rule(''WaitReasonIsError'');';
+REVOKE ALL ON FUNCTION queen.follows_rule(text) FROM PUBLIC;
+
 -- functions/internal/grants_changed.sql
 
 -- Part of the table queue_grant: tells all sessions that it has changed.
@@ -12151,7 +12170,7 @@ BEGIN
                'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                              ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
                              * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}')
-               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.defaults() ->> 'version' NOT IN ('0.4', '0.5')
+               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.follows_rule('FewLateKeysOnlyWarn')
                        THEN jsonb_build_object('text', k.keys -> 'keysText') ELSE '{}' END)::json
       FROM jsonb_to_recordset(groups) g(
                severity text, harm numeric, queue text, consumer_group text, due bigint, overdue_at timestamptz, reason text,
@@ -12716,7 +12735,7 @@ DECLARE
     after_key    constant text := coalesce(left(after, -20), '');
     after_offset constant bigint := right(after, 19);
     wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
-    reason_is_error constant boolean := queen.defaults() ->> 'version' NOT IN ('0.4', '0.5');
+    reason_is_error constant boolean := queen.follows_rule('WaitReasonIsError');
 BEGIN
     RETURN QUERY
     WITH keyed AS (

@@ -89,6 +89,18 @@ pub fn defaults(call: &Call, args: DefaultsArguments<'_>) -> Result<Datum> {
     Ok(defaults.map_or_else(|| call.null(), |defaults| call.value(Value::Jsonb(&defaults.to_json().to_string()))))
 }
 
+arguments! {
+    pub struct FollowsRuleArguments<'a> {
+        rule: &'a str,
+    }
+}
+
+pub fn follows_rule(call: &Call, args: FollowsRuleArguments<'_>) -> Result<Datum> {
+    let rule: queen_core::defaults::Rule = serde_json::from_value(args.rule.into())
+        .map_err(|problem| error(ErrorKind::InvalidArgument, format!("rule: {problem}")))?;
+    Ok(call.value(Value::Bool(rule.holds_with(compatible_release::defaults()))))
+}
+
 /// The trigger function of `queen.compatible_release`.
 pub fn compatibility_changed(_: &Call, _: NoArguments) -> Result<Datum> {
     invalidation::compatibility_changed();

@@ -35,7 +35,7 @@ DECLARE
     after_key    constant text := coalesce(left(after, -20), '');
     after_offset constant bigint := right(after, 19);
     wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
-    reason_is_error constant boolean := queen.defaults() ->> 'version' NOT IN ('0.4', '0.5');
+    reason_is_error constant boolean := queen.follows_rule('WaitReasonIsError');
 BEGIN
     RETURN QUERY
     WITH keyed AS (

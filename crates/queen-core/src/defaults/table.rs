@@ -7,7 +7,7 @@
 use Scope::{Behaviour, Copies, Database, Queue, Worker};
 
 /// A behaviour that depends on the defaults with which a queue was created.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Deserialize)]
 pub enum Rule {
     /// Settled messages also stay for groups that have not come to their partition or queue yet.
     RetentionWaitsForAllGroups,
