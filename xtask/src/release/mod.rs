@@ -69,6 +69,8 @@ impl Steps<'_> {
         install::run(root, self.postgres, "quick")?;
         let shards = format!("shards/full/queen_shards--{VERSION}.sql");
         fs::write(root.join(&shards), install::shards_script(root)?)?;
+        // This comes first, because `add` makes this version the last release.
+        test_names::delete_last_list(root)?;
         released::add(root, &[&format!("sql/full/{NAME}--{VERSION}.sql"), &shards])?;
 
         let folder = format!("tests/releases/{VERSION}");

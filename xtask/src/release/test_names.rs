@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
 
-/// The list in a release's folder, and the reasons in its folder `differences`.
+/// The list in the last release's folder, and the reasons in its folder `differences`.
 pub const FILE: &str = "tests.txt";
 
 /// Returns a line for each test of the checkout: its file, a space and its name.
@@ -20,9 +20,19 @@ pub fn list(root: &Path) -> Result<String> {
     Ok(lines)
 }
 
+/// Deletes the list of the last release, which nothing reads once another release follows. Its reasons stay.
+pub fn delete_last_list(root: &Path) -> Result<()> {
+    let list = root.join("tests/releases").join(last_release(root)?).join(FILE);
+    fs::remove_file(&list).wrap_err_with(|| format!("cannot delete {}", list.display()))
+}
+
+fn last_release(root: &Path) -> Result<String> {
+    Ok(released::of(root, NAME)?.pop().ok_or_eyre("there is no release")?.version)
+}
+
 /// Prints the tests that are gone, and fails unless each has a reason.
 pub fn check(root: &Path) -> Result<()> {
-    let release = released::of(root, NAME)?.pop().ok_or_eyre("there is no release")?.version;
+    let release = last_release(root)?;
     let folder = root.join("tests/releases").join(&release);
     let before = fs::read_to_string(folder.join(FILE)).wrap_err_with(|| format!("{release} has no {FILE}"))?;
     let reasons = fs::read_to_string(folder.join("differences").join(FILE)).unwrap_or_default();
