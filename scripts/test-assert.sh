@@ -13,7 +13,7 @@ source scripts/test-layers.sh
 
 major=$("$pg_config" --version | sed 's/[^0-9]*\([0-9]*\).*/\1/')
 layers=("$@")
-if [ ${#layers[@]} = 0 ]; then layers=("${assertion_layers[@]}"); fi
+if [ ${#layers[@]} = 0 ]; then mapfile -t layers < <(layers_with assertions yes); fi
 
 say() { echo "test-assert: $*" >&2; }
 

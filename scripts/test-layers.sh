@@ -18,10 +18,53 @@ export QUEEN_WORKER_SEED=${QUEEN_WORKER_SEED:-$QUEEN_TEST_SEED}
 export QUEEN_ADMINISTRATION_SEED=${QUEEN_ADMINISTRATION_SEED:-$QUEEN_TEST_SEED}
 hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TEST_SEED for make, or PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED for cargo test."
 
-# The layers that exercise the extension's use of PostgreSQL's C functions.
-assertion_layers=(sql semantics races model durability twin interrupts)
-# The layers of the broker and of HTTP, which a long run repeats whole with the original defaults.
-original_layers=(semantics dead_letters races durability twin failover http)
+# runs        short      in `make test`
+#             split      its main routes in `make test`, and the others in the rest of `make test-all`
+#             rest       in that rest, one after the other, in cargo's order
+#             side       beside those, because it mostly waits, or uses one core
+#             side/rest  as `side`, but in a long run as `rest`
+#             alone      last, with nothing beside it, because it starts many processes that have deadlines
+# threads     cores+1    one more thread fills the time in which a test waits for its server
+#             4+         one for each core, but at least four, because most tests wait for a process or a timeout
+# shm_gb      the free space that /dev/shm must have for its clusters, if that is more than usual
+# programs    it needs more than PostgreSQL, so `make t` installs the test prerequisites
+# assertions  it exercises the extension's use of PostgreSQL's C functions, so test-assert.sh runs it
+# original    it tests the broker or HTTP, so a long run repeats it whole with the original defaults
+layer_table='
+layer         runs       threads  shm_gb  programs  assertions  original
+sql           short      cores    -       no        yes         no
+semantics     short      cores+1  -       no        yes         yes
+races         rest       cores    -       no        yes         yes
+model         rest       cores    -       no        yes         no
+durability    rest       4+       -       yes       yes         yes
+twin          short      4+       -       no        yes         yes
+interrupts    rest       cores    -       no        yes         no
+security      short      cores+1  -       no        no          no
+dead_letters  short      cores+1  -       no        no          yes
+http          split      4+       -       yes       no          yes
+docs          rest       cores    -       yes       no          no
+upgrade       rest       cores    -       yes       no          no
+console       side       cores    -       yes       no          no
+performance   side       1        16      no        no          no
+shards        side/rest  cores    -       yes       no          no
+failover      side/rest  4+       -       yes       no          yes
+jobs          side/rest  cores    -       yes       no          no
+workers       alone      cores    -       yes       no          no
+libraries     alone      4+       -       yes       no          no
+'
+
+# layer_column COLUMN: prints a line for each layer, with its name and its value.
+layer_column() {
+    awk -v name="$1" '
+        column && NF { print $1, $column }
+        $1 == "layer" { for (n = 2; n <= NF; n++) if ($n == name) column = n }' <<<"$layer_table"
+}
+
+# layer_property LAYER COLUMN
+layer_property() { layer_column "$2" | awk -v layer="$1" '$1 == layer { print $2 }'; }
+
+# layers_with COLUMN VALUE...: prints the layers that have one of the values, in the order of the table.
+layers_with() { layer_column "$1" | awk -v values=" ${*:2} " 'index(values, " " $2 " ") { print $1 }'; }
 
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
@@ -35,8 +78,6 @@ while read -r name file; do
 done < <("$cargo" metadata --no-deps --format-version 1 | tr '{' '\n' |
     sed -nE 's/^"kind":\["test"].*"name":"([^"]*)","src_path":"([^"]*)".*/\1 \2/p')
 : "${all_layers[0]:?cargo metadata names no layer}"
-# The layers of `make test`. They need no program but PostgreSQL's.
-short_layers=(sql semantics twin security dead_letters)
 
 # is_among WORD WORD...
 is_among() {
@@ -102,14 +143,14 @@ check_listed_tests() {
 # run_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
 # QUEEN_TEST_FILTER selects tests by a part of their name.
 run_layer() {
-    local name options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
-    case $2 in
-    performance) options+=(--test-threads=1) environment+=(QUEEN_CLUSTER_GB=16) ;;
-    # One more thread fills the time in which a test waits for its server.
-    semantics | security | dead_letters) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
-    # Most of these tests wait for a process or a timeout.
-    durability | failover | http | libraries | twin) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
+    local name gigabytes options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
+    case $(layer_property "$2" threads) in
+    1) options+=(--test-threads=1) ;;
+    cores+1) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
+    4+) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
     esac
+    gigabytes=$(layer_property "$2" shm_gb)
+    if [[ $gigabytes == [0-9]* ]]; then environment+=("QUEEN_CLUSTER_GB=$gigabytes"); fi
     if [ "${QUEEN_LONG:-}" != 1 ]; then
         while read -r name; do options+=(--skip "$name"); done < <(listed_tests tests/long.txt "$2")
     elif [ "$2" = model ]; then
@@ -137,7 +178,7 @@ run_with_unusual_defaults() {
 # Repeats the layer's tests of tests/original.txt without `use_defaults`, and in a long run all of them.
 run_with_original_defaults() {
     local filters=()
-    if [ "${QUEEN_LONG:-}" != 1 ] || ! is_among "$2" "${original_layers[@]}"; then
+    if [ "${QUEEN_LONG:-}" != 1 ] || [ "$(layer_property "$2" original)" != yes ]; then
         mapfile -t filters < <(listed_tests tests/original.txt "$2")
     fi
     QUEEN_TEST_DEFAULTS=original run_layer "$1" "$2" "${filters[@]}"

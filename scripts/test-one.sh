@@ -17,7 +17,7 @@ case $layer in
 unit) command=("$cargo" test "${packages[@]}" --lib --bins --) ;;
 crates) command=("$cargo" test "${packages[@]}" "${crate_tests[@]}" --) ;;
 *)
-    if ! is_among "$layer" "${short_layers[@]}" races model interrupts performance; then make --silent test-prerequisites; fi
+    if [ "$(layer_property "$layer" programs)" != no ]; then make --silent test-prerequisites; fi
     "$cargo" xtask install "$pg_config" "$profile"
     build_layers "$layer"
     command=(run_layer "$pg_config" "$layer")

@@ -22,21 +22,21 @@ if ! is_among "$assertions" no instead also; then
 fi
 
 main_routes=(push:: pop:: ack:: dead_letters::)
-# These mostly wait, or use one core, so they run beside the others.
-side_layers=(console performance shards failover jobs)
-# These start many processes that have deadlines, so nothing runs beside them.
-lone_layers=(workers libraries)
-if [ "${QUEEN_LONG:-}" = 1 ]; then side_layers=(console performance); fi
+side=(side side/rest)
+if [ "${QUEEN_LONG:-}" = 1 ]; then side=(side); fi
+mapfile -t short_layers < <(layers_with runs short)
+mapfile -t side_layers < <(layers_with runs "${side[@]}")
+mapfile -t lone_layers < <(layers_with runs alone)
 other_layers=()
 for layer in "${all_layers[@]}"; do
-    if is_among "$layer" "${short_layers[@]}" "${side_layers[@]}" "${lone_layers[@]}" http; then continue; fi
+    if is_among "$(layer_property "$layer" runs)" short split "${side[@]}" alone; then continue; fi
     other_layers+=("$layer")
 done
 
 run_layers() {
     local layer asserted=()
     for layer in "$@"; do
-        if [ "$assertions" != no ] && is_among "$layer" "${assertion_layers[@]}"; then asserted+=("$layer"); fi
+        if [ "$assertions" != no ] && [ "$(layer_property "$layer" assertions)" = yes ]; then asserted+=("$layer"); fi
     done
     if [ ${#asserted[@]} != 0 ]; then nested_steps scripts/test-assert.sh "${asserted[@]}"; fi
     for layer in "$@"; do
@@ -48,7 +48,7 @@ run_layers() {
 repeat_with_original_defaults() {
     local layer layers
     mapfile -t layers < <(listed_layers tests/original.txt)
-    if [ "${QUEEN_LONG:-}" = 1 ]; then layers+=("${original_layers[@]}"); fi
+    if [ "${QUEEN_LONG:-}" = 1 ]; then mapfile -t -O ${#layers[@]} layers < <(layers_with original yes); fi
     for layer in "${all_layers[@]}"; do
         if ! is_among "$layer" "${layers[@]}"; then continue; fi
         step "layer $layer, original defaults" run_with_original_defaults "$pg_config" "$layer"

@@ -1,5 +1,6 @@
 """What the test commands select."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -38,3 +39,22 @@ def test_a_listed_name_must_match_a_test_of_its_layer(tmp_path):
     stale = check("sql first\nsql http::\nhttp first\n")
     assert stale.returncode == 1
     assert 'the layer sql has no test "http::"' in stale.stdout
+
+
+def test_the_table_has_one_row_for_each_layer():
+    rows = run("layer_column runs").stdout.splitlines()
+    assert sorted(row.split()[0] for row in rows) == sorted(run('echo "${all_layers[@]}"').stdout.split())
+
+
+def test_the_table_has_only_values_that_the_scripts_know():
+    known = {
+        "runs": r"short|split|rest|side|side/rest|alone",
+        "threads": r"1|cores|cores\+1|4\+",
+        "shm_gb": r"-|\d+",
+        "programs": r"yes|no",
+        "assertions": r"yes|no",
+        "original": r"yes|no",
+    }
+    for column, values in known.items():
+        rows = run(f"layer_column {column}").stdout
+        assert re.fullmatch(rf"(\w+ ({values})\n)+", rows), f"the column {column} in scripts/test-layers.sh"
