@@ -33,6 +33,7 @@ mod lost_hints;
 mod many_producers;
 mod next;
 mod one_queue;
+mod open_acks;
 mod open_cancel;
 mod open_transactions;
 mod options;
