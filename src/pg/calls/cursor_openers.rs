@@ -34,6 +34,9 @@ unsafe extern "C-unwind" fn on_executor_start(query: *mut QueryDesc, flags: c_in
     // SAFETY: an error may jump over this function, because it has no value with a destructor. Each portal has a name,
     // which is empty for plain statements, and a started query has its state. The portal of `EXECUTE` is invisible.
     unsafe {
+        if (*(*query).plannedstmt).jitFlags != 0 {
+            super::jit::turn_off_for_views((*query).plannedstmt);
+        }
         NEXT_HOOK.unwrap_or(standard_ExecutorStart)(query, flags);
         let portal = pg_sys::ActivePortal;
         if !portal.is_null()

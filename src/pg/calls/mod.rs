@@ -3,6 +3,7 @@
 pub mod cursor_openers;
 pub mod function_arguments;
 pub mod function_call;
+mod jit;
 pub mod json_path;
 pub mod optional_turn;
 pub mod privilege;
