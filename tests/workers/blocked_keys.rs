@@ -141,6 +141,9 @@ pub async fn a_worker_that_ends_says_what_it_leaves_behind(language: Language) {
         _ => "but the queue `analytics` has 3 scheduled message(s)",
     };
     assert!(log.contains(scheduled), "{log}");
+    if scene.login() == crate::rights::SERVICE {
+        check_that_a_service_counts_scheduled_messages_if_it_may(&scene).await;
+    }
 
     let storage = scene.storage().await;
     storage.run("BEGIN; LOCK queen.trimmed").await;
@@ -149,6 +152,34 @@ pub async fn a_worker_that_ends_says_what_it_leaves_behind(language: Language) {
         assert!(log.contains("cannot count the messages that the worker leaves behind"), "{log}");
     }
     storage.run("ROLLBACK").await;
+}
+
+/// The queue has three scheduled messages. Counting them needs both `manage` and `push`.
+async fn check_that_a_service_counts_scheduled_messages_if_it_may(scene: &Scene<'_>) {
+    let service = crate::rights::SERVICE;
+    let change = async |call: &str, right: &str, group: &str| {
+        scene.session.run(&format!("SELECT queen.{call}('{right}', '{QUEUE}', '{service}', {group})")).await;
+    };
+    let expect_advice = async |login: &str| {
+        let log = scene.subscribe_until_empty(json!({"database": scene.url().replace(service, login)})).await;
+        let advice = log.split_once("may leave scheduled messages in `analytics`").expect(&log).1;
+        let statement = advice[advice.find("SELECT").expect(&log)..].split_once(';').expect(&log).0;
+        assert_eq!(scene.session.one(&format!("SELECT s::text FROM ({statement}) s")).await, "(analytics,3)");
+    };
+    change("grant", "manage", "consumer_group => 'service'").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(
+        log.contains("but the queue `analytics` has 3 scheduled message(s)") && !log.contains("may leave"),
+        "{log}"
+    );
+
+    change("revoke", "push", "NULL").await;
+    expect_advice(service).await;
+    change("grant", "push", "NULL").await;
+    change("revoke", "manage", "consumer_group => 'service'").await;
+    expect_advice(service).await;
+    scene.cluster.create_login("worker_consumer", &["queen_consumer"]);
+    expect_advice("worker_consumer").await;
 }
 
 pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {

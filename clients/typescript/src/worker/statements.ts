@@ -77,14 +77,23 @@ export const HAS_WORK = `SELECT FROM unnest($2::text[]) queue WHERE queen.has_wo
 
 export const COUNT_BLOCKED_KEYS = `SELECT queen.count_blocked_keys($2, $3) WHERE ${LOCK_TIMEOUT}`;
 
-export const MAY_COUNT = `SELECT name FROM unnest('{backlog, job_counts}'::text[]) name
-  WHERE has_function_privilege(to_regprocedure('queen.' || name || '(text, text)'), 'execute') AND ${LOCK_TIMEOUT}`;
+export const MAY_COUNT = `SELECT split_part(signature, '(', 1)
+  FROM unnest(ARRAY['backlog(text, text)', 'job_counts(text, text)', 'count_jobs(jsonb, int, boolean)']) signature
+  WHERE has_function_privilege(to_regprocedure('queen.' || signature), 'execute') AND ${LOCK_TIMEOUT}`;
 
 export const COUNT_WAITING = `SELECT q, c.pending FROM unnest($2::text[]) q, queen.backlog(q, $3) c
   WHERE c.pending > 0 AND ${LOCK_TIMEOUT}`;
 
-export const COUNT_SCHEDULED = `SELECT q, c.scheduled FROM unnest($2::text[]) q, queen.job_counts(q, $3) c
-  WHERE c.scheduled > 0 AND ${LOCK_TIMEOUT}`;
+/** The last column says whether the count is complete. */
+export const COUNT_SCHEDULED = `SELECT q, c.scheduled, (c.scheduled < 10000)::text
+  FROM unnest($2::text[]) q, queen.job_counts(q, $3) c WHERE c.scheduled > 0 AND ${LOCK_TIMEOUT}`;
+
+/** The same, with NULL for a queue in which the service lacks a permission. */
+export const COUNT_SCHEDULED_AS_SERVICE = `SELECT q, c.scheduled, c."isComplete" FROM unnest($2::text[]) q, json_to_record(
+    CASE WHEN queen.has_privilege('manage', q, NULL, $3) AND queen.has_privilege('push', q)
+    THEN queen.count_jobs(jsonb_build_object('queue', q, 'consumerGroup', $3::text, 'state', 'scheduled'), 1000)
+    END) c (scheduled bigint, "isComplete" text)
+  WHERE c.scheduled IS DISTINCT FROM 0 AND ${LOCK_TIMEOUT}`;
 
 export const REPORT = `SELECT queen.report_worker($2, $3, $4::text[], $5::jsonb) WHERE ${LOCK_TIMEOUT}`;
 

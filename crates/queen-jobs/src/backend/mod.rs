@@ -155,7 +155,7 @@ pub(crate) trait Backend: Send + Sync {
     fn count_blocked_keys<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<u64, Error>>;
     /// Counts the messages that are not work for the group now. Must not run at the same time as [`Self::wait`].
     fn count_left<'a>(&'a self, _queues: &'a [String], _group: &'a str) -> BoxFuture<'a, Result<Left, Error>> {
-        Box::pin(async { Ok(Left { waiting: Vec::new(), scheduled: Some(Vec::new()) }) })
+        Box::pin(async { Ok(Left { waiting: Vec::new(), scheduled: Vec::new() }) })
     }
     /// Replaces the progress of a job. Returns false if its lease has ended.
     fn set_progress<'a>(&'a self, message: &'a MessageKey, json: Box<RawValue>) -> BoxFuture<'a, Result<bool, Error>>;
@@ -166,8 +166,15 @@ pub(crate) trait Backend: Send + Sync {
 /// The result of [`Backend::count_left`]: the queues that have such messages, with their number.
 pub(crate) struct Left {
     pub waiting: Vec<(String, u64)>,
-    /// `None` if the login may not count them.
-    pub scheduled: Option<Vec<(String, u64)>>,
+    /// Has `None` for a queue in which the login may not count them.
+    pub scheduled: Vec<(String, Option<Count>)>,
+}
+
+/// A number of messages, of which there may be more if the counting has stopped at its limit.
+#[derive(serde::Deserialize)]
+pub(crate) struct Count {
+    pub messages: u64,
+    pub is_complete: bool,
 }
 
 /// A request to take messages.

@@ -1,12 +1,9 @@
 //! Writes to the log what a worker leaves behind that has run until its queues were empty.
 
-use crate::backend::{Backend, Left};
+use crate::backend::{Backend, Count, Left};
 use tracing::{info, warn};
 
 const LOG_TARGET: &str = "queen_jobs::worker";
-
-/// `queen.job_counts` stops there.
-const MAX_COUNTED: u64 = 10_000;
 
 pub(super) async fn warn_of_left_messages(broker: &dyn Backend, queues: &[String], group: &str) {
     let Left { waiting, scheduled } = match broker.count_left(queues, group).await {
@@ -23,12 +20,22 @@ pub(super) async fn warn_of_left_messages(broker: &dyn Backend, queues: &[String
              which may be paused or have blocked keys"
         );
     }
-    let Some(scheduled) = scheduled else {
-        info!(target: LOG_TARGET, "the worker ends, and may leave scheduled messages: only a queen_viewer can count them");
-        return;
-    };
-    for (queue, messages) in scheduled {
-        let at_least = if messages < MAX_COUNTED { "" } else { "at least " };
+    let mut uncounted = Vec::new();
+    for (queue, count) in scheduled {
+        let Some(Count { messages, is_complete }) = count else {
+            uncounted.push(queue);
+            continue;
+        };
+        let at_least = if is_complete { "" } else { "at least " };
         warn!(target: LOG_TARGET, "the worker ends, but the queue `{queue}` has {at_least}{messages} scheduled message(s)");
+    }
+    // This is no warning, because a worker with the recommended permissions gets it at each end.
+    if !uncounted.is_empty() {
+        info!(
+            target: LOG_TARGET,
+            "the worker ends, and may leave scheduled messages in `{}`, which its login may not count. \
+             As a queen_viewer, run: SELECT queue, count(*) FROM queen.timers GROUP BY queue;",
+            uncounted.join("`, `")
+        );
     }
 }

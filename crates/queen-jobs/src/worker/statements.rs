@@ -93,8 +93,23 @@ const HAS_WORK: &str = "SELECT queen.has_work($1::json ->> 'queue', $1::json ->>
 
 const COUNT_BLOCKED_KEYS: &str = "SELECT queen.count_blocked_keys($1::json ->> 'queue', $1::json ->> 'group')::text";
 
-const MAY_CALL: &str =
-    "SELECT concat(has_function_privilege(to_regprocedure('queen.' || $1::text || '(text, text)'), 'execute'))";
+const MAY_CALL: &str = "SELECT concat(has_function_privilege(to_regprocedure('queen.' || $1::text), 'execute'))";
+
+/// This and the next two give a row for a queue `q` if they have something to report.
+const COUNT_WAITING: &str = "SELECT pending FROM queen.backlog(q, $1::json ->> 'group') WHERE pending > 0";
+
+const COUNT_SCHEDULED: &str = "\
+    SELECT json_build_array(scheduled, scheduled < 10000) FROM queen.job_counts(q, $1::json ->> 'group')
+     WHERE scheduled > 0";
+
+/// Gives NULL if the service lacks a permission.
+const COUNT_SCHEDULED_AS_SERVICE: &str = "\
+    SELECT CASE WHEN scheduled > 0 THEN json_build_array(scheduled, \"isComplete\") END FROM json_to_record(
+           CASE WHEN queen.has_privilege('manage', q, NULL, $1::json ->> 'group') AND queen.has_privilege('push', q)
+           THEN queen.count_jobs(
+                jsonb_build_object('queue', q, 'consumerGroup', $1::json ->> 'group', 'state', 'scheduled'), 1000)
+           END) r (scheduled bigint, \"isComplete\" boolean)
+     WHERE scheduled IS DISTINCT FROM 0";
 
 const NOTE: &str = "\
 SELECT queen.record_trace(($1::json ->> 'partition_id')::uuid, $1::json ->> 'transaction_id', $1::json -> 'note',
@@ -372,23 +387,32 @@ impl<D: Executor> Backend for D {
     }
 
     fn count_left<'a>(&'a self, queues: &'a [String], group: &'a str) -> BoxFuture<'a, Result<Left, Error>> {
-        let count = move |function: &'static str, column: &'static str| async move {
-            // PostgreSQL would log a refusal.
-            if self.query(Line::Taking, MAY_CALL, function).await? != ["t"] {
-                return Ok(None);
-            }
+        // PostgreSQL would log a refusal.
+        let may_call =
+            move |function| async move { Ok::<_, Error>(self.query(Line::Taking, MAY_CALL, function).await? == ["t"]) };
+        let count = move |in_queue: &'static str| async move {
             let sql = format!(
-                "SELECT coalesce(json_agg(json_build_array(q, c.{column})), '[]')::text
-                   FROM json_array_elements_text($1::json -> 'queues') q, queen.{function}(q, $1::json ->> 'group') c
-                  WHERE c.{column} > 0 AND {}",
+                "SELECT coalesce(json_agg(json_build_array(q, c.count)), '[]')::text
+                   FROM json_array_elements_text($1::json -> 'queues') q, LATERAL ({in_queue}) c (count) WHERE {}",
                 limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT))
             );
             let argument = json!({"queues": queues, "group": group}).to_string();
-            serde_json::from_str(&self.query(Line::Taking, &sql, &argument).await?.concat()).map_err(broken)
+            self.query(Line::Taking, &sql, &argument).await.map(|rows| rows.concat())
         };
         Box::pin(async move {
-            let waiting: Option<Vec<(String, u64)>> = count("backlog", "pending").await?;
-            Ok(Left { waiting: waiting.unwrap_or_default(), scheduled: count("job_counts", "scheduled").await? })
+            let waiting = if may_call("backlog(text, text)").await? {
+                serde_json::from_str(&count(COUNT_WAITING).await?).map_err(broken)?
+            } else {
+                Vec::new()
+            };
+            let scheduled = if may_call("job_counts(text, text)").await? {
+                serde_json::from_str(&count(COUNT_SCHEDULED).await?).map_err(broken)?
+            } else if may_call("count_jobs(jsonb, int, boolean)").await? {
+                serde_json::from_str(&count(COUNT_SCHEDULED_AS_SERVICE).await?).map_err(broken)?
+            } else {
+                queues.iter().map(|queue| (queue.clone(), None)).collect()
+            };
+            Ok(Left { waiting, scheduled })
         })
     }
 

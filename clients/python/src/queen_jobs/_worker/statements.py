@@ -122,15 +122,26 @@ COUNT_BLOCKED_KEYS = f"SELECT queen.count_blocked_keys(%(queue)s, %(group)s) WHE
 
 MAY_COUNT = """
 SELECT has_function_privilege(to_regprocedure('queen.backlog(text, text)'), 'execute'),
-       has_function_privilege(to_regprocedure('queen.job_counts(text, text)'), 'execute')"""
+       has_function_privilege(to_regprocedure('queen.job_counts(text, text)'), 'execute'),
+       has_function_privilege(to_regprocedure('queen.count_jobs(jsonb, int, boolean)'), 'execute')"""
 
 COUNT_WAITING = f"""
 SELECT q, c.pending FROM unnest(%(queues)s::text[]) q, queen.backlog(q, %(group)s) c
  WHERE c.pending > 0 AND {_SHORT_LOCK_TIMEOUT}"""
 
 COUNT_SCHEDULED = f"""
-SELECT q, c.scheduled FROM unnest(%(queues)s::text[]) q, queen.job_counts(q, %(group)s) c
+SELECT q, c.scheduled, c.scheduled < 10000 FROM unnest(%(queues)s::text[]) q, queen.job_counts(q, %(group)s) c
  WHERE c.scheduled > 0 AND {_SHORT_LOCK_TIMEOUT}"""
+"""The last column says whether the count is complete."""
+
+COUNT_SCHEDULED_AS_SERVICE = f"""
+SELECT q, c.scheduled, c."isComplete" FROM unnest(%(queues)s::text[]) q, json_to_record(
+       CASE WHEN queen.has_privilege('manage', q, NULL, %(group)s) AND queen.has_privilege('push', q)
+       THEN queen.count_jobs(
+            jsonb_build_object('queue', q, 'consumerGroup', %(group)s::text, 'state', 'scheduled'), 1000)
+       END) c (scheduled bigint, "isComplete" boolean)
+ WHERE c.scheduled IS DISTINCT FROM 0 AND {_SHORT_LOCK_TIMEOUT}"""
+"""The same, with NULL for a queue in which the service lacks a permission."""
 
 REPORT = f"""
 SELECT queen.report_worker(%(name)s, %(group)s, %(queues)s::text[], %(details)s::jsonb) WHERE {_SHORT_LOCK_TIMEOUT}"""
