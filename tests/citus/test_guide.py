@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import subprocess
 import threading
 import time
@@ -14,9 +15,10 @@ import pytest
 from nodes import ROOT, block, citus
 from queen_jobs import cancel, hooks, publish
 
-from tests.databases.move import wait_for
+from tests.databases.move import cluster_sh, stop, wait_for
 
 PROGRAM = block("def pay(")
+WORK_LEFT = re.search(r"SELECT 'unsettled'[^`]*", (ROOT / "docs/guides/several-servers.md").read_text())[0]
 CUSTOMERS = [f"customer-{n}" for n in range(24)]
 # A commit waits this long before it writes its record. Without that, few crashes fall between the commits of two servers.
 SLOW_COMMITS = ["commit_delay=15000", "commit_siblings=0"]
@@ -170,6 +172,54 @@ def test_a_third_node_keeps_the_order_of_moved_keys_also_behind_a_dead_letter():
         wait_for("all jobs have run", lambda: not cluster.has_work([*old_nodes, "node3"]))
         paid, *faults = ledger(cluster)
         print(f"\n{paid} rows, {moved} blocked keys moved; lost, twice, out of order: {faults}")
+        assert faults == [0, 0, 0]
+
+
+def test_a_removed_node_keeps_the_order_of_its_keys_and_leaves_no_job_behind():
+    with citus(3) as cluster:
+        program = set_up_nodes(cluster)
+        staying = ["node1", "node2"]
+        workers = {node: cluster.start_worker(node) for node in cluster.nodes}
+        candidates = f"SELECT c FROM unnest(ARRAY{[f'later-{n}' for n in range(24)]}) c WHERE is_on_this_node(c)"
+        later = cluster.sql(candidates, "node3")[0][0]
+        with psycopg.connect(cluster.url()) as connection:
+            connection.execute("INSERT INTO payment VALUES (%s, 0)", [later])
+            program["book"].with_options(key=later, after=86400).enqueue(
+                program["node_of"](connection, later), later, 0
+            )
+
+        def moved_keys_with_work():
+            return sum(int(line.split("|")[1]) for line in cluster.psql(block("queen.group_partitions")))
+
+        def work_left():
+            return {what for what, *_ in cluster.sql(WORK_LEFT, "node3")}
+
+        with payments(cluster, program["pay"]):
+            wait_for_more(cluster, "booking", 100)
+            # The node's worker stops too, so that its keys have a backlog when they move.
+            for worker in workers.values():
+                stop(worker)
+            wait_for_more(cluster, "payment", 100)
+            cluster.psql(block("citus_drain_node"))
+            wait_for_more(cluster, "payment", 100)
+            moved = moved_keys_with_work()
+            assert moved > 0
+            assert work_left() == {"unsettled", "scheduled"}
+
+            last_worker = cluster.start_worker("node3")
+            wait_for("the node has finished its keys", lambda: moved_keys_with_work() == 0)
+            for node in staying:
+                cluster.start_worker(node)
+            assert work_left() == {"scheduled"}
+            cluster.sql("""SELECT queen.run_jobs_now('{"queue": "payments", "state": "scheduled"}')""", "node3")
+            wait_for("no work is left", lambda: not work_left())
+            stop(last_worker)
+            cluster.psql(block("citus_remove_node"))
+            cluster_sh('stop_cluster "$1" immediate', cluster.folder / "node3")
+            wait_for_more(cluster, "payment", 100)
+        wait_for("all jobs have run", lambda: not cluster.has_work(staying))
+        paid, *faults = ledger(cluster)
+        print(f"\n{paid} rows, {moved} keys moved with a backlog; lost, twice, out of order: {faults}")
         assert faults == [0, 0, 0]
 
 
