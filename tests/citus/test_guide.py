@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import psycopg
 import pytest
@@ -329,3 +329,60 @@ def test_pushes_to_two_nodes_do_not_deadlock_if_they_are_flushed_in_order(shop):
     with ThreadPoolExecutor(4) as threads:
         list(threads.map(produce, range(4)))
     assert [len(stored(cluster, customer)) for customer in customers] == [100, 100]
+
+
+# A transaction that has inserted into `gate` waits before its PREPARE, until the test releases the advisory lock.
+GATE = """
+    SET citus.enable_ddl_propagation = off;
+    CREATE TABLE gate (); GRANT INSERT ON gate TO shop;
+    CREATE FUNCTION wait_at_gate() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = '60s'
+        AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';
+    CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON gate INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wait_at_gate()"""
+WAITING_PREPARES = "FROM pg_stat_activity WHERE query LIKE 'PREPARE TRANSACTION%' AND wait_event_type = 'Lock'"
+
+
+@contextlib.contextmanager
+def crossed_commits(*statements):
+    """Two transactions push to the same two keys, and each is prepared first on another node. Yields their commits."""
+    with citus(2) as cluster, contextlib.ExitStack() as cleanup:
+        program = set_up_nodes(cluster)
+        own = f"SELECT c FROM unnest(ARRAY{CUSTOMERS}) c WHERE is_on_this_node(c)"
+        customers = [cluster.sql(own, node)[0][0] for node in cluster.nodes]
+        connections = [cleanup.enter_context(psycopg.connect(cluster.url())) for _ in customers]
+        threads = cleanup.enter_context(ThreadPoolExecutor(2))
+        gates = [cleanup.enter_context(psycopg.connect(cluster.url(node, "postgres"))) for node in cluster.nodes]
+        for node, gate, customer in zip(cluster.nodes, gates, customers, strict=True):
+            cleanup.callback(cluster.sql, f"SELECT pg_cancel_backend(pid) {WAITING_PREPARES}", node)
+            cluster.sql(GATE, node)
+            gate.execute("SELECT pg_advisory_xact_lock(1)")
+            program["pay"](connections[0], customer, 0)
+        for number, (connection, late) in enumerate(zip(connections, customers, strict=True), 1):
+            for customer in customers:
+                node = program["node_of"](connection, customer)
+                program["book"].with_options(key=customer).enqueue(node, customer, number)
+                for statement in statements:
+                    node(statement, "")
+            program["node_of"](connection, late)("INSERT INTO gate DEFAULT VALUES RETURNING 1", "")
+        commits = [threads.submit(connection.commit) for connection in connections]
+        prepared = "SELECT count(*) FROM pg_prepared_xacts"
+        wait_for("each node has prepared one", lambda: all(cluster.sql(prepared, n) == [(1,)] for n in cluster.nodes))
+        for gate in gates:
+            gate.rollback()
+        yield cluster, customers, commits
+
+
+def test_no_server_notices_a_deadlock_of_pushes_to_two_nodes():
+    with crossed_commits("SELECT set_config('lock_timeout', '0', true)") as (cluster, _, commits):
+        # PostgreSQL looks for deadlocks after one second, and Citus every two.
+        assert not wait(commits, timeout=10).done
+        assert [cluster.sql(f"SELECT count(*) {WAITING_PREPARES}", node) for node in cluster.nodes] == [[(1,)], [(1,)]]
+
+
+def test_the_lock_timeout_of_the_guide_ends_that_deadlock_and_no_transaction_is_stored_in_part():
+    with crossed_commits() as (cluster, customers, commits):
+        errors = [commit.exception(timeout=30) for commit in commits]
+        assert {type(error) for error in errors if error} == {psycopg.errors.LockNotAvailable}
+        committed = [number for number, error in enumerate([None, *errors]) if not error]
+        for customer in customers:
+            assert [payload["payload"]["number"] for payload, _ in stored(cluster, customer)] == committed
+        assert [cluster.sql("SELECT gid FROM pg_prepared_xacts", node) for node in cluster.nodes] == [[], []]
