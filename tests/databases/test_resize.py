@@ -8,6 +8,8 @@ import subprocess
 import sys
 import textwrap
 from pathlib import Path
+from unittest import mock
+from uuid import UUID
 
 import psycopg
 import pytest
@@ -16,8 +18,9 @@ from move import ROOT, Guide, cluster_sh
 PAGE = (ROOT / "docs/guides/several-servers.md").read_text().split("\n## Add, split or remove a database\n")[1]
 BLOCKS = re.findall(r"^ *```\w[^\n]*\n(.*?)^ *```", PAGE.split("\n## ")[0], re.MULTILINE | re.DOTALL)
 # This fails if a step is added to the page but not to the test.
-ADD, COPY, ERASE, DRAIN, WORK_LEFT, REPLAY = map(textwrap.dedent, BLOCKS)
+ADD, OPEN_FLOWS, COPY, ERASE, CHECK, DRAIN, WORK_LEFT, REPLAY = map(textwrap.dedent, BLOCKS)
 OLD, NEW = ("db1", "shop0"), ("db2", "shop5")
+TENANT = "00000000-0000-0000-0000-000000000002"
 CUSTOMERS = ["ada", "bob", "mia", "zoe"]
 
 
@@ -37,6 +40,11 @@ class Shop(Guide):
         result = subprocess.run(script, cwd=self.folder, capture_output=True, text=True, timeout=120, check=False)
         assert result.returncode == 0, result.stderr
         return result.stderr
+
+    def check(self):
+        """Returns the database, tenant and queue of what a split has left on the wrong side."""
+        lines = self.shell(f"exec >&2\n{ERASE.splitlines()[0]}\n{CHECK}").splitlines()
+        return {tuple(line.split("|")) for line in lines}
 
     def drain(self, place):
         return self.shell(DRAIN.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place)))
@@ -99,6 +107,7 @@ def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
     leave_work_of_each_kind(shop)
     shop.shell(COPY)
     shop.shell(ERASE)
+    assert shop.check() == set()
     for place, leaves in [(OLD, ">="), (NEW, "<")]:
         shop.sql(
             *place, f"DELETE FROM payment WHERE customer {leaves} 'm'; DELETE FROM booking WHERE customer {leaves} 'm'"
@@ -131,6 +140,42 @@ def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
         booked.setdefault(customer, []).append(number)
     others = {"no key": [0], "amy": [0], "tom": [0], "sue": [0, 1]}
     assert booked == {customer: list(range(paid)) for customer, paid in shop.paid.items()} | others
+
+
+def test_the_checks_of_a_split_find_an_unfinished_flow_and_the_keys_of_another_tenant(shop):
+    book = shop.names["book"]
+    as_tenant = {"PGOPTIONS": f"-c queen.tenant={TENANT}"}
+    with mock.patch.dict(os.environ, as_tenant), shop.connect(OLD) as connection:
+        flow = book.with_options(key="sue").open_flow(connection, "sue", 1)
+        book.with_options(key="sue", flow=flow).enqueue(connection, "sue", 0)
+        connection.execute("SELECT queen.seal_flow(%s)", [flow])
+    shop.drain(OLD)
+    assert shop.sql(*OLD, "SELECT * FROM queen.flows") == []
+    assert shop.sql(*OLD, OPEN_FLOWS) == [(UUID(TENANT), "payments", flow)]
+    with mock.patch.dict(os.environ, as_tenant):
+        shop.drain(OLD)
+        shop.pay(OLD, ["bob", "zoe"])
+        # Each of these queues has only one kind of work.
+        shop.sql(*OLD, "SELECT queen.push('delayed', '1', 'tom', delay => '1 day')")
+        shop.sql(*OLD, "SELECT queen.schedule('reports', 'of amy', '@yearly', '1', 'amy')")
+    assert shop.sql(*OLD, OPEN_FLOWS) == []
+    shop.pay(OLD, ["ada", "mia"])
+
+    shop.shell(COPY)
+    shop.shell(ERASE)
+    left = [("shop0", "payments"), ("shop0", "delayed"), ("shop5", "payments"), ("shop5", "reports")]
+    assert shop.check() == {(database, TENANT, queue) for database, queue in left}
+    with mock.patch.dict(os.environ, as_tenant):
+        shop.shell(ERASE)
+    assert shop.check() == set()
+
+    shop.sql(*OLD, "DELETE FROM booking WHERE customer >= 'm'")
+    for place, customers, earlier in [(OLD, ["ada", "bob"], []), (NEW, ["mia", "zoe"], [("sue", 0), ("sue", 1)])]:
+        shop.drain(place)
+        with mock.patch.dict(os.environ, as_tenant):
+            shop.drain(place)
+        paid = sorted([*earlier, *((customer, number) for customer in customers for number in range(3))])
+        assert sorted(shop.booked(place), key=lambda booking: booking[0]) == paid
 
 
 def test_an_added_database_has_the_queues_and_defaults_of_the_others(shop):
