@@ -1,12 +1,12 @@
 """Results have the types of their functions. This file is for mypy, and never runs."""
 
-from typing import assert_type
+from typing import Any, assert_type
 from uuid import UUID
 
 from psycopg import AsyncConnection, Connection
 from psycopg_pool import ConnectionPool
 
-from queen_jobs import job, once
+from queen_jobs import JobResult, job, job_result, once, wait_job
 
 
 @job("types", keep_result=True)
@@ -41,3 +41,22 @@ async def _read(plain: Connection, awaited: AsyncConnection, job_id: UUID) -> No
     assert_type(_book.wait(plain, _book.enqueue(plain, 7)).value, int)
     _book.enqueue(plain, "7")  # type: ignore[call-overload]
     assert_type(_refund.wait(plain, _refund.enqueue(plain, 7)).value, int)
+
+
+def _query(statement: str, argument: str) -> str:
+    return ""
+
+
+async def _async_query(statement: str, argument: str) -> str:
+    return ""
+
+
+async def _read_through_a_function(job_id: UUID) -> None:
+    assert_type(_count.wait(_query, job_id).value, int)
+    assert_type((await _count.wait(_async_query, job_id)).value, int)
+    assert_type(_split.wait(_query, job_id).value, list[str])
+    assert_type((await _split.wait(_async_query, job_id)).value, list[str])
+    assert_type(job_result(_query, "types", job_id), JobResult[Any])
+    assert_type(await job_result(_async_query, "types", job_id), JobResult[Any])
+    assert_type(wait_job(_query, "types", job_id), JobResult[Any])
+    assert_type(await wait_job(_async_query, "types", job_id), JobResult[Any])

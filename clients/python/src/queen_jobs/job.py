@@ -292,7 +292,7 @@ class Job(Generic[P, R]):
     @overload
     def wait(
         self: "Job[P, Coroutine[Any, Any, T]]",
-        connection: Connection,
+        connection: Connection | Query,
         job_id: UUID | str,
         *,
         timeout: Timeout = 30,
@@ -301,7 +301,7 @@ class Job(Generic[P, R]):
     @overload
     def wait(
         self: "Job[P, Coroutine[Any, Any, T]]",
-        connection: AsyncConnection,
+        connection: AsyncConnection | AsyncQuery,
         job_id: UUID | str,
         *,
         timeout: Timeout = 30,
@@ -309,15 +309,20 @@ class Job(Generic[P, R]):
     ) -> Awaitable[JobResult[T]]: ...
     @overload
     def wait(
-        self, connection: Connection, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
+        self, connection: Connection | Query, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
     ) -> JobResult[R]: ...
     @overload
     def wait(
-        self, connection: AsyncConnection, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
+        self,
+        connection: AsyncConnection | AsyncQuery,
+        job_id: UUID | str,
+        *,
+        timeout: Timeout = 30,
+        group: str | None = None,
     ) -> Awaitable[JobResult[R]]: ...
     def wait(
         self,
-        connection: Connection | AsyncConnection,
+        connection: Connection | AsyncConnection | Query | AsyncQuery,
         job_id: UUID | str,
         *,
         timeout: Timeout = 30,

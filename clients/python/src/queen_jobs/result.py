@@ -16,7 +16,7 @@ from ._testing.recorder import recorders
 from ._values.decode import converting
 from ._values.encode import encode
 from ._values.number_texts import NumberTexts
-from .connections import AsyncConnection, Connection
+from .connections import AsyncConnection, AsyncQuery, Connection, Query
 
 T = TypeVar("T")
 State: TypeAlias = Literal["scheduled", "waiting", "running", "ended", "unknown"]
@@ -163,14 +163,18 @@ def read_result(
 
 @overload
 def job_result(
-    connection: Connection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: Connection | Query, queue: str, job_id: UUID | str, *, group: str | None = None
 ) -> JobResult[Any]: ...
 @overload
 def job_result(
-    connection: AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: AsyncConnection | AsyncQuery, queue: str, job_id: UUID | str, *, group: str | None = None
 ) -> Awaitable[JobResult[Any]]: ...
 def job_result(
-    connection: Connection | AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: Connection | AsyncConnection | Query | AsyncQuery,
+    queue: str,
+    job_id: UUID | str,
+    *,
+    group: str | None = None,
 ) -> Any:
     """Do what `Job.result` does, for a job of any type or language. Its value is plain JSON."""
     return Reader(driver_of(connection, "queen_jobs.job_result"), queue, job_id, group).result()
@@ -178,14 +182,19 @@ def job_result(
 
 @overload
 def wait_job(
-    connection: Connection, queue: str, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
+    connection: Connection | Query, queue: str, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
 ) -> JobResult[Any]: ...
 @overload
 def wait_job(
-    connection: AsyncConnection, queue: str, job_id: UUID | str, *, timeout: Timeout = 30, group: str | None = None
+    connection: AsyncConnection | AsyncQuery,
+    queue: str,
+    job_id: UUID | str,
+    *,
+    timeout: Timeout = 30,
+    group: str | None = None,
 ) -> Awaitable[JobResult[Any]]: ...
 def wait_job(
-    connection: Connection | AsyncConnection,
+    connection: Connection | AsyncConnection | Query | AsyncQuery,
     queue: str,
     job_id: UUID | str,
     *,
