@@ -24,6 +24,10 @@ try {
     await page.evaluate(() => new Promise(resolve => setTimeout(resolve, 200)))
     if (await page.getByText("cannot run through a router").count()) throw new Error("the page of a key shows the router's refusal")
 
+    await page.route("**/dlq/failures*", route => route.fulfill({ status: 400, json: { error: "another refusal" } }))
+    await page.reload()
+    await page.getByText("another refusal").waitFor({ timeout: 60_000 })
+
     await page.getByRole("link", { name: "Audit", exact: true }).click()
     await page.getByRole("button", { name: "Download" }).click()
     await page.getByText("The file would lack the entries of a shard").waitFor()

@@ -23,9 +23,9 @@ function titleOf({ blockedBy, current, waiting }: KeyGroup) {
     return current ? "An event is in progress" : waiting ? "Events wait" : "Dead letters wait for a decision"
 }
 
-/** A router cannot count the dead letters of one key. */
+/** A router cannot count the dead letters of one key. Its refusal has no code of its own, only this text. */
 function unlessRouter(error: unknown): null {
-    if (error instanceof RequestError && error.status === 400) return null
+    if (error instanceof RequestError && error.status === 400 && error.message.includes("cannot run through a router")) return null
     throw error
 }
 
