@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass
 from typing import Any
+from unittest.mock import Mock
 from uuid import uuid4
 
 import asyncpg
@@ -223,6 +224,20 @@ async def test_an_error_of_the_database_has_no_payload(client: Client) -> None:
     assert "secret" not in str(error.value)
 
 
+@dataclass
+class _Query:
+    connection: psycopg.Connection[Any]
+    column: int
+
+    def __call__(self, statement: str, argument: str) -> Any:
+        return self.connection.execute(statement, [argument]).fetchall()[0][self.column]
+
+
+class _AsyncQuery(_Query):
+    async def __call__(self, statement: str, argument: str) -> Any:
+        return super().__call__(statement, argument)
+
+
 REFUSED: dict[str, Callable[[AsyncExitStack], Any]] = {
     "pool": lambda _: ConnectionPool(URL, open=False),
     "async pool": lambda _: AsyncConnectionPool(URL, open=False),
@@ -236,6 +251,9 @@ REFUSED: dict[str, Callable[[AsyncExitStack], Any]] = {
     "None": lambda _: None,
     "a function that connects": lambda _: lambda url=URL, name="": psycopg.connect(url, application_name=name),
     "an async function that connects": lambda _: psycopg.AsyncConnection.connect,
+    "a class with two parameters": lambda _: _Query,
+    "an object that takes any call": lambda _: Mock(spec=["__call__"]),
+    "a function without a signature": lambda _: max,
     "URL": lambda _: URL,
 }
 
@@ -268,6 +286,21 @@ async def test_a_function_can_run_the_statements(stack: AsyncExitStack, *, is_as
     assert ([row[0] for row in rows], rows[0][1]["payload"]) == (ids, {"n": AWKWARD})
 
 
+async def test_a_callable_object_and_a_function_with_star_args_can_run_the_statements(stack: AsyncExitStack) -> None:
+    connection = stack.enter_context(psycopg.connect(URL, cursor_factory=psycopg.RawCursor))
+    query, queue = _Query(connection, 0), f"function-{uuid4()}"
+    functions: list[Any] = [query, _AsyncQuery(connection, 0), lambda *arguments: query(*arguments)]
+    ids = [await done(publish(function, queue, {"type": "Paid"})) for function in functions]
+    connection.commit()
+    stored = connection.execute('SELECT message_id FROM queen.messages($1) ORDER BY "offset"', [queue])
+    assert [row[0] for row in stored] == ids
+
+
+def test_a_function_with_optional_parameters_gets_advice() -> None:
+    with pytest.raises(TypeError, match="two required parameters"):
+        task.enqueue(lambda _statement="", _argument="": "[]", 1)
+
+
 def test_a_function_with_a_wrong_result_gets_advice() -> None:
     async def query(_statement: str, _argument: str) -> str:
         return "[]"
@@ -275,6 +308,7 @@ def test_a_function_with_a_wrong_result_gets_advice() -> None:
     for function, advice in [
         (lambda s, a: query(s, a), "pass an `async def`"),
         (lambda _s, _a: ("[]",), "returned tuple"),
+        (lambda _s, _a: "on_node", "not JSON; the statement may have run"),
     ]:
         with pytest.raises(TypeError, match=advice):
             task.enqueue(function, 1)  # type: ignore[call-overload]

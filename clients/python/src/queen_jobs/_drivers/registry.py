@@ -72,7 +72,7 @@ def _find_driver(connection: Any) -> Driver:
     given = "None" if connection is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
     raise TypeError(
         "expected a connection of psycopg, psycopg2, asyncpg or Django, or a session or connection of SQLAlchemy, "
-        f"or a function (statement, argument) -> text, but got {given}. "
+        f"or a function with the two required parameters (statement, argument), but got {given}. "
         "If you have a pool or an engine, take a connection from it"
     )
 
