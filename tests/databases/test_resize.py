@@ -18,7 +18,7 @@ from move import ROOT, Guide, cluster_sh
 PAGE = (ROOT / "docs/guides/several-servers.md").read_text().split("\n## Add, split or remove a database\n")[1]
 BLOCKS = re.findall(r"^ *```\w[^\n]*\n(.*?)^ *```", PAGE.split("\n## ")[0], re.MULTILINE | re.DOTALL)
 # This fails if a step is added to the page but not to the test.
-ADD, OPEN_FLOWS, COPY, ERASE, CHECK, DRAIN, WORK_LEFT, REPLAY = map(textwrap.dedent, BLOCKS)
+ADD, OPEN_FLOWS, COPY, ERASE, CHECK, DRAIN, WORK_LEFT, MERGE, REPLAY = map(textwrap.dedent, BLOCKS)
 OLD, NEW = ("db1", "shop0"), ("db2", "shop5")
 TENANT = "00000000-0000-0000-0000-000000000002"
 CUSTOMERS = ["ada", "bob", "mia", "zoe"]
@@ -46,6 +46,11 @@ class Shop(Guide):
         lines = self.shell(f"exec >&2\n{ERASE.splitlines()[0]}\n{CHECK}").splitlines()
         return {tuple(line.split("|")) for line in lines}
 
+    def work_left(self, place):
+        """Returns the tenant, kind and queue of what a removal would lose."""
+        check = WORK_LEFT.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place))
+        return {tuple(line.split("|")[:3]) for line in self.shell(f"exec >&2\n{check}").splitlines()}
+
     def drain(self, place):
         return self.shell(DRAIN.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place)))
 
@@ -59,7 +64,7 @@ class Shop(Guide):
                 self.paid[customer] += 1
 
     def booked(self, place):
-        return self.sql(*place, "SELECT customer, number FROM booking ORDER BY at")
+        return self.sql(*place, "SELECT customer, number FROM booking ORDER BY at, id")
 
 
 @pytest.fixture
@@ -90,7 +95,6 @@ def leave_work_of_each_kind(shop):
     assert shop.sql(*OLD, "SELECT * FROM queen.flows WHERE ended_at IS NULL") == []
     shop.pay(OLD, CUSTOMERS)
     shop.sql(*OLD, "SELECT queen.schedule('reports', 'of zoe', '@yearly', '1', 'zoe')")
-    shop.sql(*OLD, """SELECT queen.configure_group('payments', '__QUEUE_MODE__', '{"blockOnDeadLetter": true}')""")
     for key in ["bob", "mia"]:
         pop = f"FROM queen.pop('payments', partition => '{key}')"
         shop.sql(*OLD, f"SELECT queen.nack(lease_id, transaction_id, 'away', status => 'dlq') {pop}")
@@ -121,7 +125,7 @@ def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
         assert "has 1 blocked key" in log
         assert "the queue `payments` has 1 scheduled message" in log
 
-    assert {what for what, *_ in shop.sql(*NEW, WORK_LEFT)} == {"unsettled", "scheduled", "dead letters"}
+    assert {what for _, what, _ in shop.work_left(NEW)} == {"unsettled", "scheduled", "schedules", "dead letters"}
     worker = DRAIN.replace("host=db2 dbname=shop5", "host=db1 dbname=shop0").replace("--until-empty", "&")
     shop.shell(f"{worker}trap 'kill $!' EXIT\n{REPLAY}")
     assert shop.sql(*OLD, "SELECT * FROM queen.blocked_keys") == []
@@ -130,11 +134,13 @@ def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
         shop.sql(*place, """SELECT queen.run_jobs_now('{"queue": "payments", "state": "scheduled"}')""")
         assert "the worker ends, but" not in shop.drain(place)
         assert shop.sql(*place, "SELECT * FROM queen.verify()") == []
-    assert shop.sql(*NEW, WORK_LEFT) == []
+    shop.sql(*NEW, "SELECT queen.unschedule('reports', 'of zoe')")
+    assert shop.work_left(NEW) == set()
 
-    shop.shell("pg_dump -h db2 shop5 -a -t payment -t booking -T '*_seq' | psql -h db1 shop0 -v ON_ERROR_STOP=1")
+    shop.shell(MERGE)
     shop.pay(OLD, CUSTOMERS)
     shop.drain(OLD)
+    assert shop.sql(*OLD, "SELECT id FROM booking GROUP BY id HAVING count(*) > 1") == []
     booked = {}
     for customer, number in shop.booked(OLD):
         booked.setdefault(customer, []).append(number)
@@ -159,6 +165,8 @@ def test_the_checks_of_a_split_find_an_unfinished_flow_and_the_keys_of_another_t
         shop.sql(*OLD, "SELECT queen.push('delayed', '1', 'tom', delay => '1 day')")
         shop.sql(*OLD, "SELECT queen.schedule('reports', 'of amy', '@yearly', '1', 'amy')")
     assert shop.sql(*OLD, OPEN_FLOWS) == []
+    left = [("unsettled", "payments"), ("scheduled", "delayed"), ("schedules", "reports")]
+    assert shop.work_left(OLD) == {(TENANT, what, queue) for what, queue in left}
     shop.pay(OLD, ["ada", "mia"])
 
     shop.shell(COPY)
@@ -178,8 +186,49 @@ def test_the_checks_of_a_split_find_an_unfinished_flow_and_the_keys_of_another_t
         assert sorted(shop.booked(place), key=lambda booking: booking[0]) == paid
 
 
+def test_a_split_copies_the_logins_with_their_memberships_and_tenants(shop):
+    shop.sql(*OLD, f"CREATE ROLE shop LOGIN IN ROLE queen_service; ALTER ROLE shop SET queen.tenant = '{TENANT}'")
+    shop.shell(COPY)
+    with mock.patch.dict(os.environ, {"PGUSER": "shop"}):
+        login = shop.sql(*NEW, "SELECT pg_has_role('queen_service', 'member'), queen.current_tenant()")
+    assert login == [(True, UUID(TENANT))]
+
+
+def test_a_split_erases_a_discarded_dead_letter_that_has_outlived_its_partition(shop):
+    shop.sql(*OLD, "SELECT queen.push('old', '1', 'tom')")
+    shop.sql(*OLD, "SELECT queen.nack(lease_id, transaction_id, 'away', status => 'dlq') FROM queen.pop('old')")
+    shop.sql(*OLD, """SELECT queen.dlq_discard(cause => 'test', note => 'not needed', filter => '{"queue": "old"}')""")
+    # Housekeeping would take its time to remove the messages and the idle partition.
+    for table in ["segment", "partition"]:
+        shop.sql(*OLD, f"DELETE FROM queen.{table}")
+    shop.shell(COPY)
+    assert [(database, queue) for database, _, queue in shop.check()] == [("shop0", "old")]
+    shop.shell(ERASE)
+    assert shop.check() == set()
+
+
+def test_the_check_of_a_split_finds_the_schedules_that_workers_declare_again(shop):
+    schedules = """
+@job("reports")
+def report() -> None: ...
+report.add_cron("of all", "@yearly")
+report.with_options(key="zoe").add_cron("of zoe", "@yearly")
+"""
+    (shop.folder / "shop.py").write_text(shop.program + schedules)
+    shop.drain(OLD)
+    assert [(what, queue) for _, what, queue in shop.work_left(OLD)] == [("schedules", "reports")]
+    shop.shell(COPY)
+    shop.shell(ERASE)
+    assert shop.check() == set()
+    for place in [OLD, NEW]:
+        shop.drain(place)
+    assert {(database, queue) for database, _, queue in shop.check()} == {("shop0", "reports"), ("shop5", "reports")}
+
+
 def test_an_added_database_has_the_queues_and_defaults_of_the_others(shop):
     shop.drain(OLD)
     shop.shell(ADD)
     setup = "SELECT queue, options, queen.defaults() FROM queen.queues ORDER BY queue"
     assert shop.sql("db2", "shop4", setup) == shop.sql(*OLD, setup) != []
+    blocks = "SELECT queen.configure_group('payments', NULL) -> 'blockOnDeadLetter'"
+    assert shop.sql("db2", "shop4", blocks) == [(True,)]
