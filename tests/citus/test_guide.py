@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import textwrap
 import threading
 import time
 from collections import Counter
@@ -13,12 +14,13 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import psycopg
 import pytest
 from nodes import ROOT, block, citus
-from queen_jobs import cancel, hooks, publish
+from psycopg.rows import dict_row
+from queen_jobs import cancel, hooks, publish, seal_flow
 
 from tests.databases.move import cluster_sh, stop, wait_for
 
 PROGRAM = block("def pay(")
-WORK_LEFT = re.search(r"SELECT 'unsettled'[^`]*", (ROOT / "docs/guides/several-servers.md").read_text())[0]
+WORK_LEFT = textwrap.dedent(re.search(" *database='[^`]*", (ROOT / "docs/guides/several-servers.md").read_text())[0])
 CUSTOMERS = [f"customer-{n}" for n in range(24)]
 # A commit waits this long before it writes its record. Without that, few crashes fall between the commits of two servers.
 SLOW_COMMITS = ["commit_delay=15000", "commit_siblings=0"]
@@ -29,6 +31,15 @@ def set_up_nodes(cluster, program=PROGRAM):
     cluster.psql(block("CREATE FUNCTION on_node"))
     cluster.psql(block("refuse_queues"))
     return cluster.load(program)
+
+
+def check_before_removal(cluster, node):
+    check = WORK_LEFT.replace("host=db2 dbname=shop5", cluster.url(node, "postgres"))
+    return cluster_sh(f"PATH=$bin:$PATH\n{check}").splitlines()
+
+
+def count_moved_keys_with_work(cluster):
+    return sum(int(line.split("|")[1]) for line in cluster.psql(block("queen.group_position")))
 
 
 @contextlib.contextmanager
@@ -140,11 +151,6 @@ def test_a_third_node_keeps_the_order_of_moved_keys_also_behind_a_dead_letter():
             cluster.start_worker(node)
         with payments(cluster, pay):
             wait_for_more(cluster, "booking", 100)
-            for node in old_nodes:
-                cluster.sql(
-                    """SELECT queen.configure_group('payments', '__QUEUE_MODE__', '{"blockOnDeadLetter": true}')""",
-                    node,
-                )
             cluster.sql(f"INSERT INTO outage SELECT unnest(ARRAY{CUSTOMERS[:12]})")
             blocked = "SELECT count(*) FROM queen.blocked_keys"
             wait_for("keys are blocked", lambda: sum(cluster.sql(blocked, node)[0][0] for node in old_nodes) == 12)
@@ -152,20 +158,19 @@ def test_a_third_node_keeps_the_order_of_moved_keys_also_behind_a_dead_letter():
             cluster.create("node3")
             cluster.psql(block("citus_add_node"))
             assert cluster.shell(block("--declare")).wait() == 0
+            blocks = "SELECT queen.configure_group('payments', NULL) -> 'blockOnDeadLetter'"
+            assert cluster.sql(blocks, "node3") == [(True,)]
             assert cluster.psql(block("rebalance_table_shards()")) == [str(cluster.folder / "node3")]
             wait_for_more(cluster, "payment", 100)
 
-            def moved_keys_with_work():
-                return sum(int(line.split("|")[1]) for line in cluster.psql(block("queen.group_partitions")))
-
             moved_and_blocked = f"{blocked} WHERE NOT is_on_this_node(partition)"
             moved = sum(cluster.sql(moved_and_blocked, node)[0][0] for node in old_nodes)
-            wait_for("only blocked keys are left", lambda: moved_keys_with_work() == moved)
+            wait_for("only blocked keys are left", lambda: count_moved_keys_with_work(cluster) == moved)
             assert moved > 0
             cluster.sql("DELETE FROM outage")
             for node in old_nodes:
                 cluster.sql("SELECT queen.dlq_move_all('payments')", node)
-            wait_for("the old nodes have finished the moved keys", lambda: moved_keys_with_work() == 0)
+            wait_for("the old nodes have finished the moved keys", lambda: count_moved_keys_with_work(cluster) == 0)
             assert cluster.has_work(["node3"])
             cluster.start_worker("node3")
             wait_for_more(cluster, "payment", 100)
@@ -188,11 +193,8 @@ def test_a_removed_node_keeps_the_order_of_its_keys_and_leaves_no_job_behind():
                 program["node_of"](connection, later), later, 0
             )
 
-        def moved_keys_with_work():
-            return sum(int(line.split("|")[1]) for line in cluster.psql(block("queen.group_partitions")))
-
         def work_left():
-            return {what for what, *_ in cluster.sql(WORK_LEFT, "node3")}
+            return {line.split("|")[1] for line in check_before_removal(cluster, "node3")}
 
         with payments(cluster, program["pay"]):
             wait_for_more(cluster, "booking", 100)
@@ -202,12 +204,12 @@ def test_a_removed_node_keeps_the_order_of_its_keys_and_leaves_no_job_behind():
             wait_for_more(cluster, "payment", 100)
             cluster.psql(block("citus_drain_node"))
             wait_for_more(cluster, "payment", 100)
-            moved = moved_keys_with_work()
+            moved = count_moved_keys_with_work(cluster)
             assert moved > 0
             assert work_left() == {"unsettled", "scheduled"}
 
             last_worker = cluster.start_worker("node3")
-            wait_for("the node has finished its keys", lambda: moved_keys_with_work() == 0)
+            wait_for("the node has finished its keys", lambda: count_moved_keys_with_work(cluster) == 0)
             for node in staying:
                 cluster.start_worker(node)
             assert work_left() == {"scheduled"}
@@ -221,6 +223,24 @@ def test_a_removed_node_keeps_the_order_of_its_keys_and_leaves_no_job_behind():
         paid, *faults = ledger(cluster)
         print(f"\n{paid} rows, {moved} keys moved with a backlog; lost, twice, out of order: {faults}")
         assert faults == [0, 0, 0]
+
+
+def test_the_wait_for_moved_keys_covers_other_tenants_and_queues_without_a_group():
+    grant = block("set_config('queen.tenant'")
+    tenant = re.search("[0-9-]{36}", grant)[0]
+    with citus(2) as cluster:
+        pay = set_up_nodes(cluster)["pay"]
+        cluster.psql(f"{grant} ALTER ROLE shop SET queen.tenant = '{tenant}'")
+        with psycopg.connect(cluster.url(), autocommit=True) as connection:
+            for customer in CUSTOMERS:
+                pay(connection, customer, 0)
+        [(moved,)] = cluster.sql(f"SELECT count(*) FROM unnest(ARRAY{CUSTOMERS}) c WHERE is_on_this_node(c)", "node2")
+        cluster.psql("SELECT citus_drain_node('node2', 5432, shard_transfer_mode => 'block_writes')")
+        assert count_moved_keys_with_work(cluster) == moved > 0
+        assert check_before_removal(cluster, "node2") == [f"{tenant}|unsettled|payments|{moved}"]
+        cluster.start_worker("node2")
+        wait_for("the node has finished its keys", lambda: count_moved_keys_with_work(cluster) == 0)
+        assert cluster.sql("SELECT count(*) FROM booking") == [(moved,)]
 
 
 @pytest.fixture(scope="module")
@@ -254,6 +274,30 @@ def test_python_has_its_options_and_hooks(shop, monkeypatch):
         assert cancel(node, "payments", book.with_options(after=3600).enqueue(node, "py", 4)) == "cancelled"
     found = [(payload["payload"]["number"], headers) for payload, headers in stored(cluster, "py")]
     assert found == [(number, {"hook": True}) for number in [1, 2, "100% 'é'"]]
+
+
+def test_python_takes_a_connection_with_another_row_factory(shop):
+    cluster, program = shop
+    with psycopg.connect(cluster.url(), row_factory=dict_row) as connection:
+        program["pay"](connection, "dict", 0)
+    assert len(stored(cluster, "dict")) == 1
+
+
+def test_pushes_after_a_statement_over_several_shards_share_one_transaction_on_their_node(shop):
+    cluster, program = shop
+    candidates = f"SELECT c FROM unnest(ARRAY{[f'copied-{n}' for n in range(24)]}) c WHERE is_on_this_node(c)"
+    customers = [customer for (customer,) in cluster.sql(candidates, "node1")]
+    with psycopg.connect(cluster.url()) as connection:
+        with connection.cursor().copy("COPY payment FROM STDIN") as copy:
+            for customer in customers:
+                copy.write_row((customer, 0))
+        nodes = [program["node_of"](connection, customer) for customer in customers]
+        assert len({node("SELECT pg_current_xact_id()", "") for node in nodes}) == 1
+        flow = program["book"].open_flow(nodes[0], customers[0], 1)
+        for node, customer in zip(nodes, customers, strict=True):
+            program["book"].with_options(key=customer, flow=flow).enqueue(node, customer, 0)
+        seal_flow(nodes[0], flow)
+    assert [len(stored(cluster, customer)) for customer in customers] == [1] * len(customers)
 
 
 def test_typescript_has_its_options_and_hooks(shop, tmp_path):
