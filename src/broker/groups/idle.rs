@@ -92,7 +92,7 @@ fn drop_if_unchanged(
     group_activity::remove(tables, gid, 0);
     let groups = std::slice::from_ref(&group);
     watch::before_group_drop(tables, std::slice::from_ref(queue), groups, IfLocked::Skip);
-    if GroupRows::ALL.iter().all(|rows| rows.few_partitions(tables, gid, FEW_ROWS).is_some()) {
+    if GroupRows::ALL.iter().all(|rows| rows.few_targets(tables, gid, FEW_ROWS).is_some()) {
         drop_locked(tables, groups, Remains::Nothing);
     } else {
         // The search for leftovers deletes its rows in short steps.
@@ -150,9 +150,9 @@ fn possible_backlog<'t>(
     };
     let mut pids = BTreeSet::new();
     for rows in signs {
-        match rows.few_partitions(tables, group.gid, FEW_ROWS) {
-            Some(found) if found.iter().all(|&pid| Target::from_stored(pid).sweep_after().is_none()) => {
-                pids.extend(found)
+        match rows.few_targets(tables, group.gid, FEW_ROWS) {
+            Some(found) if found.iter().all(|target| target.sweep_after().is_none()) => {
+                pids.extend(found.into_iter().filter_map(Target::partition))
             }
             _ => return Box::new(partition::all_after(tables, group.qid, after)),
         }

@@ -147,7 +147,7 @@ impl<'a> Candidates<'a> {
             return Some(Candidate::Nothing);
         };
         self.pass.after = place;
-        Some(Candidate::Pause(group, place.pid))
+        Some(place.partition().map_or(Candidate::Nothing, |pid| Candidate::Pause(group, pid)))
     }
 }
 

@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Bigint;
+use crate::tables::storage::delivery_hint::Target;
 use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
@@ -40,6 +41,11 @@ impl Place {
     /// The place before the first partition with this time.
     pub const fn before(time: Timestamp) -> Place {
         Place { time, pid: PartitionNo::NONE }
+    }
+
+    /// Returns `None` at the hint of a sweep or a review, whose `pid` names no partition.
+    pub fn partition(self) -> Option<PartitionNo> {
+        Target::from_stored(self.pid).partition()
     }
 
     /// Returns the next place in the index `index`, which has the columns `owner`, `time` and `pid`.
@@ -98,7 +104,7 @@ impl GroupRows {
         self.table(tables).scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(GID))
     }
 
-    /// Returns the next place at which the group has rows. The `pid` of a sweep is negative.
+    /// Returns the next place at which the group has rows.
     pub fn next(self, tables: &Tables, gid: GroupNo, after: Place) -> Option<Place> {
         let table = self.table(tables);
         if self == Self::Hints {
@@ -116,14 +122,14 @@ impl GroupRows {
         })
     }
 
-    /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.
-    pub fn few_partitions(self, tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<PartitionNo>> {
+    /// Returns the target of each of the group's rows, or `None` if there are more than `limit`.
+    pub fn few_targets(self, tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<Target>> {
         let table = self.table(tables);
         let column = if self == Self::Hints { HINT_PID } else { PID };
         let mut scan = table.scan(0, &[eq(1, gid)], Visibility::LatestSnapshot);
-        let pids: Vec<PartitionNo> =
-            std::iter::from_fn(|| scan.forward().map(|row| row.get(column))).take(limit + 1).collect();
-        (pids.len() <= limit).then_some(pids)
+        let pids = std::iter::from_fn(|| scan.forward().map(|row| row.get(column)));
+        let targets: Vec<Target> = pids.map(Target::from_stored).take(limit + 1).collect();
+        (targets.len() <= limit).then_some(targets)
     }
 
     /// Returns the number of deleted rows.

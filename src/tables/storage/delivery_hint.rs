@@ -80,7 +80,7 @@ const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
 impl Target {
     /// Decodes the column `pid`, in which all but a partition are negative.
     #[inline]
-    pub fn from_stored(pid: PartitionNo) -> Self {
+    pub(in crate::tables) fn from_stored(pid: PartitionNo) -> Self {
         match pid.raw() {
             0.. => Self::Partition(pid),
             REVIEW => Self::Review,

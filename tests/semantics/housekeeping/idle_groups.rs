@@ -40,6 +40,16 @@ async fn group_that_works_off_an_old_backlog_is_kept() {
 }
 
 #[tokio::test]
+async fn the_hint_of_a_review_hides_no_backlog() {
+    with_backlog(async |db| {
+        db.run("INSERT INTO queen.ready SELECT gid, now(), -9223372036854775807 FROM queen.subscription").await;
+        pass_two_hours(&db).await;
+        assert!(!survives(&db).await);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn each_sign_of_life_keeps_a_group_for_the_idle_time() {
     with_backlog(async |db| {
         for sign in [

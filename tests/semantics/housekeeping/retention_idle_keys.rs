@@ -134,6 +134,24 @@ async fn a_pause_for_a_deleted_message_ends_in_an_idle_partition() {
     }
 }
 
+#[tokio::test]
+async fn the_search_for_pauses_passes_the_hint_of_a_sweep() {
+    let db = prepare(Db::new().await, r#"{"retentionSeconds": 100, "parallel": "none"}"#).await;
+    db.push_to("q", "p", "old").await;
+    db.run("SELECT queen.nack(lease_id, transaction_id, 'no', delay => '1 day') FROM queen.pop('q', 'g')").await;
+    db.run("SELECT pg_sleep(80)").await;
+    db.push_to("q", "p", "new").await;
+    let other = db.session().await;
+    other.run("BEGIN; SELECT FROM queen.cursor FOR UPDATE").await;
+    round_after(&db, 30).await;
+    other.run("ROLLBACK").await;
+    // Under this negative number, the table `trimmed` can hold a count of the queue.
+    db.run("INSERT INTO queen.ready SELECT gid, now() + interval '1 hour', -qid FROM queen.subscription").await;
+    assert_eq!(db.pop("'q', 'g'").await.ids, "");
+    round_after(&db, 1).await;
+    assert_eq!(db.pop("'q', 'g'").await.ids, "new");
+}
+
 #[queen_tests::on_both_engines]
 async fn the_slices_reach_a_cursor_that_was_locked_when_its_partition_went() {
     let db = prepare(Db::new().await, r#"{"completedRetentionSeconds": 60}"#).await;
