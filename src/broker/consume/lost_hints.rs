@@ -74,7 +74,7 @@ impl<'a> Backlogs<'a> {
         Backlogs { tables, queue, of_groups: of_groups.collect() }
     }
 
-    /// Partitions must come in the order of their ids. `last` is the last offset.
+    /// Partitions must come in the order of their numbers. `last` is the last offset.
     pub fn note(&mut self, partition: &Partition, last: Offset) {
         for (group, pids) in &mut self.of_groups {
             let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };

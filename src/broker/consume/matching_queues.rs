@@ -28,7 +28,7 @@ const MAX_FIRST_CONTACTS: usize = 500;
 const MAX_CACHED: usize = 20_000;
 
 /// The queues whose options `namespace` and `task` match a pop's filter, each with the pop's consumer group, sorted by
-/// group id.
+/// `gid`.
 struct Members {
     all: Vec<(Queue, Subscription)>,
     /// Those that have a partition for urgent or low messages.

@@ -221,8 +221,8 @@ impl Wait {
     }
 
     fn sleep_ms(&self, next_timer: Steady, due: Timestamp) -> i64 {
-        let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_since(clock::now()));
-        micros.millis_rounded_up().max(1)
+        let left = (self.end.min(next_timer) - clock::steady()).min(due.saturating_since(clock::now()));
+        left.millis_rounded_up().max(1)
     }
 
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.

@@ -16,7 +16,7 @@ use crate::tables::outcomes::message_fate;
 use queen_core::id;
 use queen_core::jobs::lifecycle::{Report, Stage, Subject};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{FlowId, MessageId, Micros, TenantId};
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::collections::HashMap;
 
 /// Number of replays that a flow notices in one turn.
@@ -137,7 +137,7 @@ pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
     }
     let mut failed = flow_member::of_flow(tables, flow.flow_id, Kind::Failed..=Kind::Failed, usize::MAX);
     // Each turn begins elsewhere.
-    let first = clock::now().periods(Micros::new(1)) as usize % failed.len().max(1);
+    let first = clock::now().unix_micros() as usize % failed.len().max(1);
     failed.rotate_left(first);
     for (tid, member) in failed.into_iter().take(MAX_FAILED) {
         let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());

@@ -185,7 +185,7 @@ pub(super) fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscriptio
     }
 }
 
-/// Returns the sorted ids of the partitions in which a seek changes something, and the number of the others.
+/// Returns, sorted, the partitions in which a seek changes something, and the number of the others.
 fn partitions_to_move(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> (Vec<PartitionNo>, i64) {
     let mut survey = Survey::with_uncommitted(tables, queue.qid);
     // An open seek in a single partition has an uncommitted hint.

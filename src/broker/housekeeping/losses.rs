@@ -82,7 +82,7 @@ impl Losses {
     }
 }
 
-/// A group that loses the places `first..=last` does not get the later replays that stand in them.
+/// A group that loses the messages `first..=last` also loses the later replays that it would have got in their place.
 fn expire_replays_of(reader: &Consumer<'_>, first: Offset, last: Offset) {
     let (gid, pid) = reader.ids();
     for offset in reader.substitutes().of_places(first..=last).iter().filter_map(|one| one.replay_at) {

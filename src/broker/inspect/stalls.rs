@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
 const MAX_SEARCHED: usize = 200;
 
-/// Housekeeping watches a group from this age on.
+/// Housekeeping watches a group once a message has waited this long.
 const SUSPECT_TIME: Micros = STALL_TIME.divided_by(6);
 
 pub struct Stall {

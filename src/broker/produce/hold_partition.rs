@@ -89,7 +89,7 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
             let heard = wait.listen(bell, SILENCE_MS, || Some(try_lock()).filter(|&lock| lock != Lock::Busy));
             lock = heard.unwrap_or_else(|| wait.queue(|| partition::lock_row(tables, partition)));
             bell.ring_at_end();
-            commit_waits::note(partition.pid, wait.micros());
+            commit_waits::note(partition.pid, wait.elapsed());
         }
     }
     match lock {

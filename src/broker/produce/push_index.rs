@@ -133,7 +133,7 @@ impl PushIndex {
         self.taken.len()
     }
 
-    /// Goes back to when the log had this end, and so many runs were taken.
+    /// Goes back to when the log had `end` bytes, and `taken_count` runs were taken.
     pub fn roll_back(&mut self, end: u64, taken_count: usize) {
         for n in self.taken.split_off(taken_count.min(self.taken.len())) {
             self.list(n);

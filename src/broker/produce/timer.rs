@@ -56,7 +56,7 @@ const RETRY_PAUSE: (Micros, Micros) = (Micros::from_seconds(1), Micros::from_sec
 /// How far ahead SQL can schedule a message unless `queen.timer_horizon_days` is set: ten years.
 const SQL_HORIZON_DAYS: i32 = 3653;
 
-/// Each search reads the timers of this past time again, because their transactions may have been open.
+/// Each search looks this far into the past again, because the transaction of a timer may have been open.
 const SEARCH_OVERLAP: Micros = Micros::from_seconds(1);
 
 thread_local! {

@@ -144,6 +144,7 @@ impl Writer<'_> {
         {
             return Vec::new();
         }
+        // A transaction id that is no UUID is represented by its hash.
         let key_of = |frame: &NewFrame<'_>| {
             frame.transaction_id.map_or(frame.id, |key| {
                 id::parse_canonical(key).unwrap_or_else(|| MessageId::new(transaction_hash(key).into()))

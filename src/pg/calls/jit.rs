@@ -1,4 +1,4 @@
-//! Keeps PostgreSQL's JIT compiler from the queries that read queen's views.
+//! Keeps PostgreSQL's JIT compiler from the queries that read queen's views, or the tables below them.
 //!
 //! The planner charges each row for subqueries that rarely run, and so expects a query that is worth compiling. Compiling
 //! its hundreds of expressions then takes longer than running them. A function has `SET jit = off`, but a view cannot.

@@ -144,13 +144,13 @@ impl Wait {
         Self { began: clock::steady() }
     }
 
-    pub fn micros(&self) -> Micros {
+    pub fn elapsed(&self) -> Micros {
         clock::steady() - self.began
     }
 
     /// Returns what is left of `lock_timeout`, if the session has one.
     pub fn left_ms(&self) -> Option<i64> {
-        lock_timeout::of_session_ms().map(|limit| limit - self.micros().whole_millis())
+        lock_timeout::of_session_ms().map(|limit| limit - self.elapsed().whole_millis())
     }
 
     /// Repeats `attempt` after each ring. Returns `None` if the caller must [queue](Self::queue) instead. That includes an

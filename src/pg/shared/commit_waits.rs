@@ -41,12 +41,12 @@ impl Streak {
 }
 
 /// Records a wait that has just ended. Of the partitions that share a slot, the first keeps it while its streak lasts.
-pub fn note(pid: PartitionNo, micros: Micros) {
+pub fn note(pid: PartitionNo, waited: Micros) {
     let (Some(streak), now) = (STREAKS.by_hash(area::hash(pid)), clock::steady()) else { return };
     if now - streak.last_at.load(Relaxed) > MAX_GAP || (streak.length() >= MIN_LENGTH && !streak.is_dense()) {
         streak.database.store(database::current().to_u32(), Relaxed);
         streak.pid.store(pid.raw(), Relaxed);
-        streak.first_at.store(now - micros, Relaxed);
+        streak.first_at.store(now - waited, Relaxed);
         streak.waits.store(0, Relaxed);
         streak.waited.store(0, Relaxed);
     }
@@ -56,7 +56,7 @@ pub fn note(pid: PartitionNo, micros: Micros) {
         // Old waits must not keep a streak dense for long.
         streak
             .waited
-            .store((streak.waited.load(Relaxed) + micros.raw()).min((streak.length() + SHOWN_FOR).raw()), Relaxed);
+            .store((streak.waited.load(Relaxed) + waited.raw()).min((streak.length() + SHOWN_FOR).raw()), Relaxed);
     }
 }
 

@@ -110,4 +110,9 @@ impl<'s> Row<'s> {
         // SAFETY: the column is a bytea or text that is not NULL, and the index scan pins the row's page.
         unsafe { copy_of(self.values[column.position()]) }
     }
+
+    /// Like [`Self::copy_bytes`], for a column that can be NULL.
+    pub fn copy_bytes_if_any(&self, column: Column<Option<&[u8]>>) -> Option<Vec<u8>> {
+        (!self.is_null(column)).then(|| self.copy_bytes(Column::at(column.position())))
+    }
 }

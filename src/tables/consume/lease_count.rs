@@ -16,7 +16,7 @@ use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionNo, Timestamp
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-/// How long a lease may grow under a limit. Each count reads the leases of this past time again.
+/// How long a lease may grow under a limit. Each count reads leases again that are younger than this.
 const MAX_GROWTH: Micros = Micros::from_seconds(1);
 /// Remembered leases are read again in one scan if at most this time lies between them. Longer gaps are
 /// skipped, because dead rows fill them while an old snapshot blocks VACUUM.

@@ -135,7 +135,7 @@ impl Source {
         table.scan(BY_ID, &[eq(1, id)], Visibility::LatestSnapshot).forward().map(|row| Self {
             address: from_row(&row).address,
             tenant: row.get(TENANT),
-            headers: (!row.is_null(HEADERS)).then(|| row.copy_bytes(HEADERS)),
+            headers: row.copy_bytes_if_any(HEADERS),
             queue: row.get(QUEUE).to_owned(),
             partition: row.get(PARTITION).to_owned(),
             enqueued_at: row.get(ENQUEUED_AT),

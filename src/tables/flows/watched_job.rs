@@ -20,7 +20,7 @@ const OUTCOME: Column<Option<&str>> = Column::at(6);
 const BY_WATCHER: usize = 0;
 const BY_QUEUE: usize = 1;
 /// The watcher of all runs of schedules.
-pub const SCHEDULES: FlowId = MessageId::NIL;
+pub const SCHEDULES: FlowId = FlowId::NIL;
 
 #[derive(Clone)]
 pub struct Watched {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     pub qid: QueueNo,
-    /// 0 for a group that is absent from the queue, which has a name instead.
+    /// `NONE` for a group that is absent from the queue, which has a name instead.
     pub gid: GroupNo,
     pub absent_group: Option<String>,
     /// The group's first unsettled message, in one of the partitions.

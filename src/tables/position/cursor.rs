@@ -29,6 +29,7 @@ const SEQ: Column<i64> = Column::at(2);
 const COMMITTED: Column<Offset> = Column::at(3);
 const RETRIES: Column<i32> = Column::at(4);
 pub(in crate::tables) const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
+// The next two are NULL without a lease.
 const BATCH_END: Column<Offset> = Column::at(6);
 pub(in crate::tables) const EXPIRES_AT: Column<Timestamp> = Column::at(7);
 const DELIVERIES: Column<Option<&[u8]>> = Column::at(8);
@@ -238,7 +239,7 @@ pub enum LockedCursor {
 /// Locks a group's cursor, or returns [`LockedCursor::Busy`] without locking if the callback `is_busy` returns `true`.
 ///
 /// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition number. The lock order
-/// uses group names, not group ids, because a lease can span queues, and a group has a different id in each queue.
+/// uses group names, not numbers, because a lease can span queues, and a group has a different number in each queue.
 pub fn lock_unless(
     tables: &Tables,
     gid: GroupNo,
@@ -477,7 +478,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
     row.into()
 }
 
-/// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
+/// Returns the group and partition of each cursor in which `lease` might be stored, in the order in which to lock
 /// them. The caller must lock each returned cursor and check that the cursor's row still contains this lease id.
 pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<(GroupNo, PartitionNo)> {
     let mut found = pairs(tables, 1, lease.into(), |row| row.get(LEASE_ID) == Some(lease));
@@ -523,7 +524,7 @@ pub fn few_of_group(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<P
     Some(found)
 }
 
-/// Looks up `key` in an index of the table `cursor`, and returns group and partition id of each wanted row,
+/// Looks up `key` in an index of the table `cursor`, and returns group and partition of each wanted row,
 /// committed or not.
 fn pairs(
     tables: &Tables,

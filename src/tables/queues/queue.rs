@@ -123,7 +123,7 @@ pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
     options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
 }
 
-/// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
+/// Returns the lowest `qid` that is equal to or greater than `qid`, among the queues of all tenants.
 pub fn next_qid(tables: &Tables, qid: QueueNo) -> Option<QueueNo> {
     let table = tables.queue().borrow();
     table.find(1, &[cmp(1, Compare::GreaterOrEqual, qid)], |row| row.get(QID))

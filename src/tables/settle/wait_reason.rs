@@ -9,7 +9,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
 use queen_core::types::{GroupNo, Offset, PartitionNo, Timestamp};
 
-const REASON: Column<Option<&str>> = Column::at(4);
+const REASON: Column<&str> = Column::at(4);
 
 /// Returns why the delivery's message at `offset` waits.
 pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: Offset) -> Option<String> {
@@ -17,7 +17,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: Offset) -> Opti
 
     let keys = [eq(1, delivery.gid), eq(2, delivery.pid), eq(3, offset), eq(4, delivery.due_at)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    scan.forward()?.get(REASON).map(str::to_owned)
+    scan.forward().map(|row| row.get(REASON).to_owned())
 }
 
 /// Stores a reason in place of the one before it. Never waits.

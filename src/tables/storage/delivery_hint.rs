@@ -326,7 +326,7 @@ pub fn recent_of_partition(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> V
     found.into_iter().filter(|(_, is_changing)| !is_changing).map(|(hint, _)| due(hint)).collect()
 }
 
-/// Returns the lowest group id from `gid` on that may have messages now or later, or `GroupNo::MAX` if there is none, so
+/// Returns the first group from `gid` on that may have messages now or later, or `GroupNo::MAX` if there is none, so
 /// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
 /// consumer group, that the caller would need without this function.
 ///
@@ -536,7 +536,7 @@ pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: GroupNo, pid: Part
     delete_exact(tables, gid, Due::Blocked, pid);
 }
 
-/// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
+/// Returns, sorted, the partitions whose cursor has `blocked_by`.
 pub fn blocked_partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     let table = tables.ready().borrow();
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, BLOCKED)], Visibility::LatestSnapshot);

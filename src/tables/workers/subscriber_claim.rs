@@ -20,6 +20,7 @@ const SINCE: Column<Timestamp> = Column::at(2);
 const SEEN_AT: Column<Timestamp> = Column::at(3);
 const HEARD_SINCE: Column<Timestamp> = Column::at(4);
 const DECLARED_AT: Column<Option<Timestamp>> = Column::at(5);
+/// NULL if `DECLARED_AT` is.
 const DECLARED_BY: Column<i32> = Column::at(6);
 const IS_STOPPED: Column<bool> = Column::at(7);
 const WORKER: Column<&str> = Column::at(8);

@@ -21,7 +21,7 @@ const SEEN_AT: Column<Timestamp> = Column::at(2);
 const NAME: Column<&str> = Column::at(3);
 const CONSUMER_GROUP: Column<&str> = Column::at(4);
 const IS_STOPPED: Column<bool> = Column::at(5);
-const CONCURRENCY: Column<i32> = Column::at(7);
+const CONCURRENCY: Column<Option<i32>> = Column::at(7);
 const LIBRARY: Column<Option<&str>> = Column::at(8);
 const QUEUES: Column<&str> = Column::at(9);
 const STUCK: Column<i32> = Column::at(11);
@@ -152,8 +152,7 @@ pub fn able(tables: &Tables, tenant: TenantId, heard_since: Timestamp) -> Vec<Ab
         if now - stored.seen_at.max(heard_since) < SILENCE
             && newest.get(&worker).is_none_or(|other| other.0 < stored.seen_at)
         {
-            // Without `concurrency`, the column reads as 0.
-            let is_stuck = row.get(CONCURRENCY) > 0 && row.get(STUCK) >= row.get(CONCURRENCY);
+            let is_stuck = row.get(CONCURRENCY).is_some_and(|slots| slots > 0 && row.get(STUCK) >= slots);
             let able = (!stored.is_stopped && !is_stuck).then(|| Able {
                 name: worker.0.clone(),
                 group: worker.1.clone(),

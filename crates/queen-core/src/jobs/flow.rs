@@ -3,7 +3,7 @@
 use crate::headers::Headers;
 use crate::id;
 use crate::jobs::outcome::Outcome;
-use crate::types::{FlowId, MessageId, Micros};
+use crate::types::{FlowId, Micros};
 
 /// Header of a member, with the id of its flow.
 pub const FLOW_ID: &str = "x-queen-flow";
@@ -49,7 +49,7 @@ pub fn member_headers(headers: Option<&str>, flow_id: FlowId) -> String {
 }
 
 /// Returns the flow that the headers of a member name.
-pub fn flow_of(headers: Option<&str>) -> Option<MessageId> {
+pub fn flow_of(headers: Option<&str>) -> Option<FlowId> {
     id::parse_canonical(&Headers::parse(headers?)?.get(FLOW_ID)?)
 }
 

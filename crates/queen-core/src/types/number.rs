@@ -1,4 +1,4 @@
-//! The numbers by which queen's tables refer to each other. Users never see them.
+//! The numbers by which queen's tables refer to each other. Functions and routes use names and UUIDs instead.
 
 use super::of;
 use serde::{Deserialize, Serialize};
@@ -40,13 +40,13 @@ impl<Of> Number<Of> {
         self.0
     }
 
-    /// Returns the lowest number after this one, which no row may have.
+    /// Adds one. There need not be a row with the result.
     #[inline]
     pub const fn next(self) -> Self {
         Self::new(self.0.saturating_add(1))
     }
 
-    /// Returns the highest number before this one, which no row may have.
+    /// Subtracts one. There need not be a row with the result.
     #[inline]
     pub const fn previous(self) -> Self {
         Self::new(self.0.saturating_sub(1))

@@ -6,7 +6,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Add, Sub};
 
-/// A time of day, as PostgreSQL stores a `timestamptz`. Its clock begins at 2000-01-01 00:00 UTC, and can be set forward or back.
+/// A date and time, as PostgreSQL stores a `timestamptz`. Its clock begins at 2000-01-01 00:00 UTC, and can be set forward or back.
 pub type Timestamp = Moment<of::WallClock>;
 /// A time of the clock that is never set, for timeouts and for measuring. All processes of a machine share that clock, but
 /// it begins anew with the machine, so no table stores its times.

@@ -35,7 +35,7 @@ impl Search<'_> {
             let is_wanted = priorities.contains(&Priority::Normal);
             return if is_wanted { self.follow_hints(queue, group, &mut PassedOver::default()) } else { Ok(()) };
         };
-        // Each lease must begin with the urgent messages.
+        // Each lease must begin with the urgent messages, so this scan of the hints serves no further lease.
         self.request.spare_leases = 0;
         // Room that an acknowledgment makes during this pop is left to the next, which begins with the urgent messages.
         let shared = group.options(queue).concurrency_limits().shared;

@@ -109,6 +109,7 @@ impl Pop<'_, '_> {
         self.is_alone || self.key_error.is_some() || self.request.budget.is_spent()
     }
 
+    /// Returns whether this message gets a lease of its own, so that a crash can be blamed on it.
     fn must_come_alone(&self, due: &Delivery) -> bool {
         self.request.budget.isolates(history(due).allowed(self.consumer.options().max_deliveries))
     }

@@ -37,7 +37,7 @@ pub fn sweep(tables: &Tables, group: &Subscription) {
     sweep_after(tables, group, PartitionNo::NONE);
 }
 
-/// Makes the group's pops check the partitions whose ids are greater than `after`.
+/// Makes the group's pops check the partitions whose numbers are greater than `after`.
 pub fn sweep_after(tables: &Tables, group: &Subscription, after: PartitionNo) {
     if group.registered {
         delivery_hint::insert(tables, group.gid, clock::now(), Target::SweepAfter(after));
@@ -146,7 +146,7 @@ pub fn take(tables: &Tables, gid: GroupNo, hint: &Hint) -> bool {
         && delivery_hint::delete(tables, hint)
 }
 
-/// Deletes the group's sweeps that no other transaction is changing. Returns the id behind which the widest began.
+/// Deletes the group's sweeps that no other transaction is changing. Returns the partition behind which the widest began.
 pub fn take_all(tables: &Tables, gid: GroupNo) -> Option<PartitionNo> {
     let mut sweeps = Vec::new();
     delivery_hint::each_for_many(tables, gid, |hint, _| sweeps.extend((!hint.target.is_review()).then_some(hint)));
