@@ -237,5 +237,7 @@ fn replay() -> Duration {
     if has_no_page(c"replay_plan") {
         return worker_times::LONGEST;
     }
-    plan::run_due_plan(None).wait_ms.map_or(worker_times::LONGEST, |ms| Duration::from_millis(ms.max(0) as u64))
+    // Rounded up, so that the worker does not wake before the next batch is due.
+    let wait = plan::run_due_plan(None).wait;
+    wait.map_or(worker_times::LONGEST, |wait| Duration::from_millis(wait.millis_rounded_up() as u64))
 }

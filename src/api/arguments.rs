@@ -7,7 +7,7 @@ use crate::settings;
 use crate::tables::groups::subscription::QUEUE_MODE;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::names;
-use queen_core::types::TenantId;
+use queen_core::types::{Micros, TenantId};
 
 /// Maximum duration of a lease: seven days, in seconds.
 const MAX_LEASE_SECONDS: i32 = 7 * 24 * 3600;
@@ -47,14 +47,14 @@ pub fn not_negative(n: Option<i32>, name: &str, default: i32) -> Result<i32> {
     Ok(n)
 }
 
-pub fn lease_seconds(n: i32) -> Result<i32> {
+pub fn lease_time(n: i32) -> Result<Micros> {
     if !(1..=MAX_LEASE_SECONDS).contains(&n) {
         return Err(error(
             ErrorKind::InvalidArgument,
             format!("a lease lasts 1 to {MAX_LEASE_SECONDS} seconds (seven days), got {n}"),
         ));
     }
-    Ok(n)
+    Ok(Micros::from_seconds(n.into()))
 }
 
 /// Returns the session's tenant, or `None` if `all_tenants` is true.

@@ -36,7 +36,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         group: arguments::group(args.consumer_group)?.to_owned(),
         lease: args.lease_id,
         batch: arguments::at_least_one(args.batch, "batch", 1)?,
-        lease_seconds: args.lease_seconds.map(arguments::lease_seconds).transpose()?,
+        lease_time: args.lease_seconds.map(arguments::lease_time).transpose()?,
         gather_ms: args.gather_ms.map(gather_ms).transpose()?,
         end: wait::end_after(args.timeout_ms)?,
         client: Client::of_procedure(),

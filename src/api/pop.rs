@@ -236,12 +236,12 @@ fn request(
     caller: StatementSnapshot,
 ) -> Result<ClaimRequest> {
     let batch = arguments::at_least_one(batch, "batch", 1)?;
-    let lease_seconds = options.lease_seconds.map(arguments::lease_seconds).transpose()?;
+    let lease_time = options.lease_seconds.map(arguments::lease_time).transpose()?;
     let max_bytes = match max_bytes {
         None => None,
         bytes => Some(arguments::at_least_one(bytes, "max_bytes", 1)? as usize),
     };
-    let mut request = ClaimRequest::new(batch, lease_seconds, options.auto_ack.unwrap_or(false), max_bytes);
+    let mut request = ClaimRequest::new(batch, lease_time, options.auto_ack.unwrap_or(false), max_bytes);
     request.budget.caller = caller;
     Ok(request)
 }

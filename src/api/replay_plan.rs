@@ -74,11 +74,11 @@ pub fn run_replays(call: &Call, args: RunReplaysArguments<'_>) -> Result<Datum> 
         loop {
             let batch = commits.background_work(|| run_due_plan(tenant));
             handled += i64::from(batch.handled);
-            running = batch.wait_ms.is_some();
+            running = batch.wait.is_some();
             let left_ms = clock::millis_until(end);
-            match batch.wait_ms {
-                Some(wait_ms) if left_ms > 0 => {
-                    Waiter::new(&[], "").sleep(wait_ms.min(left_ms));
+            match batch.wait {
+                Some(wait) if left_ms > 0 => {
+                    Waiter::new(&[], "").sleep(wait.millis_rounded_up().min(left_ms));
                 }
                 _ => break,
             }

@@ -96,7 +96,7 @@ fn move_ends(consumer: &Consumer<'_>, step: Micros, now: Timestamp) {
         // It has begun or was renewed since the step, or is older than the step is long.
         Some(begin) if begin <= now || end < begin => end,
         // It may have been renewed since, so its consumer gets time to do that again.
-        _ => end.min((end + step).max(now + Micros::from_seconds(i64::from(consumer.queue.options.lease_time)))),
+        _ => end.min((end + step).max(now + consumer.queue.options.lease_length())),
     };
     if let Some(before) = consumer.lock_if_busy(now) {
         let mut after = before.clone();

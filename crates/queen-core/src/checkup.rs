@@ -6,11 +6,12 @@ use crate::delivery::retry::RetryTiming;
 use crate::error::Error;
 use crate::jobs::job_queue::Setup;
 use crate::options::{GroupOptions, QueueOptions, ReplayTo};
+use crate::types::Micros;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
 /// Retries should outlast an outage of this length.
-const SHORT_OUTAGE_MILLIS: i64 = 300_000;
+const SHORT_OUTAGE: Micros = Micros::from_minutes(5);
 /// About how long the recommended retries last.
 const RECOMMENDED_RETRY_SECONDS: i32 = 3600;
 
@@ -179,7 +180,7 @@ fn short_retries(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice
         0 => options.retry_limit,
         limit => options.retry_limit.min(limit.saturating_sub(1)),
     };
-    let are_short = retries > 0 && RetryTiming::of(options).longest_duration(retries) < SHORT_OUTAGE_MILLIS;
+    let are_short = retries > 0 && RetryTiming::of(options).longest_duration(retries) < SHORT_OUTAGE;
     if queue.has_only_copies() || has_only_libraries || !are_short {
         return None;
     }

@@ -45,7 +45,7 @@ pub struct Next {
     /// The lease to complete.
     pub lease: Option<LeaseId>,
     pub batch: i32,
-    pub lease_seconds: Option<i32>,
+    pub lease_time: Option<Micros>,
     pub gather_ms: Option<i32>,
     pub end: Steady,
     pub client: Option<Client>,
@@ -104,7 +104,7 @@ impl Next {
 
     /// Pops one batch of messages, which may come from several partitions.
     fn pop<T>(&self, tables: &Tables, render: impl Fn(&[Batch]) -> Result<T>) -> Result<Popped<T>> {
-        let request = ClaimRequest::new(self.batch, self.lease_seconds, false, None);
+        let request = ClaimRequest::new(self.batch, self.lease_time, false, None);
         let any_number_of_partitions = 0;
         let mut search = Search::new(tables, &self.group, request, Ok(self.start), any_number_of_partitions, None)?;
         search.any(self.tenant, &self.queue, Interface::Sql)?;
@@ -126,8 +126,7 @@ impl Next {
             // The queue may have more messages, and pushes wake nobody else while one consumer gathers.
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
-            let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
-            let lease_end = clock::steady() + Micros::from_seconds(i64::from(seconds));
+            let lease_end = clock::steady() + self.lease_time.unwrap_or(queue.options.lease_length());
             EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end, messages: delivered }));
         }
         render(&search.found).map(Popped::Messages)

@@ -10,7 +10,7 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::missed_count;
 use queen_core::events::Subscriber;
-use queen_core::types::{GroupNo, TenantId};
+use queen_core::types::{GroupNo, Micros, TenantId};
 
 pub struct EventPop<'a> {
     pub tenant: TenantId,
@@ -19,7 +19,7 @@ pub struct EventPop<'a> {
     pub gid: GroupNo,
     pub start: Wish,
     pub leases: usize,
-    pub lease_seconds: Option<i32>,
+    pub lease_time: Option<Micros>,
     pub caller: StatementSnapshot,
 }
 
@@ -58,7 +58,7 @@ impl EventPop<'_> {
 
     fn request(&self, mut selection: Box<Selection>, earlier_leases: usize) -> ClaimRequest {
         selection.begin_lease();
-        let mut request = ClaimRequest::new(selection.subscriber.largest_batch(), self.lease_seconds, false, None);
+        let mut request = ClaimRequest::new(selection.subscriber.largest_batch(), self.lease_time, false, None);
         request.spare_leases = self.leases - earlier_leases - 1;
         request.budget.follows_other_lease = earlier_leases > 0;
         request.budget.caller = self.caller;

@@ -15,8 +15,8 @@ use queen_core::types::{Micros, PlanId, TenantId};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
-/// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
-const LOCKED_RETRY_MS: i64 = 20;
+/// Time to wait before retrying a replay plan that another session has locked.
+const LOCKED_RETRY: Micros = Micros::from_millis(20);
 /// Pause of a plan whose batch did not get a lock in time or has met invalid keys.
 const BLOCKED_PAUSE: Micros = Micros::from_millis(250);
 
@@ -48,8 +48,8 @@ pub fn no_such_plan(plan_id: PlanId) -> queen_core::Error {
 pub struct Batch {
     /// Number of dead letters in this batch, including those whose replay failed.
     pub handled: i32,
-    /// Time until the next call of [`run_due_plan`], in milliseconds, or `None` if no replay plan can run.
-    pub wait_ms: Option<i64>,
+    /// Time until the next call of [`run_due_plan`], or `None` if no replay plan can run.
+    pub wait: Option<Micros>,
 }
 
 /// Ends expired replay plans, and runs one batch of the plan that has waited longest. If `tenant` is `None`, may replay
@@ -60,14 +60,14 @@ pub struct Batch {
 /// runs.
 pub fn run_due_plan(tenant: Option<TenantId>) -> Batch {
     if hold::begin_work().is_err() {
-        return Batch { handled: 0, wait_ms: None };
+        return Batch { handled: 0, wait: None };
     }
     unless_blocked(|| {
         end_expired_plans(tenant);
         Ok(())
     });
     let due = replay_plan::lock_due(tenant, clock::now());
-    let shortest_wait = if due.is_some() { 0 } else { LOCKED_RETRY_MS };
+    let shortest_wait = if due.is_some() { Micros::ZERO } else { LOCKED_RETRY };
     let handled = due.map_or(0, |mut plan| {
         unless_blocked(|| run_batch(plan.clone())).unwrap_or_else(|| {
             plan.pace.next_at = clock::now() + BLOCKED_PAUSE;
@@ -75,9 +75,8 @@ pub fn run_due_plan(tenant: Option<TenantId>) -> Batch {
             0
         })
     });
-    // Round up to whole milliseconds, so that the caller does not wake before the next batch is due.
-    let wait_ms = replay_plan::next_at(tenant).map(|at| (at - clock::now()).millis_rounded_up().max(shortest_wait));
-    Batch { handled, wait_ms }
+    let wait = replay_plan::next_at(tenant).map(|at| (at - clock::now()).max(shortest_wait));
+    Batch { handled, wait }
 }
 
 /// Runs `work`, or undoes it and returns `None` if it returns an error or does not get a lock in time. Timers and other

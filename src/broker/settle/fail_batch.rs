@@ -15,11 +15,11 @@ use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::Status;
 use queen_core::request::AckItem;
-use queen_core::types::{LeaseId, MessageId, TenantId};
+use queen_core::types::{LeaseId, MessageId, Micros, TenantId};
 use std::collections::HashSet;
 
 /// The lease must not end between the first dead letter and its completion.
-const EXTENSION_SECONDS: i32 = 86_400;
+const EXTENSION: Micros = Micros::from_days(1);
 
 /// Files the messages whose originals have these ids, and completes the others. Returns the number of dead letters.
 pub fn file_all(
@@ -33,7 +33,7 @@ pub fn file_all(
     let mut unfiled: HashSet<MessageId> = original_ids.iter().copied().collect();
     let wanted = unfiled.len();
     // The renewal also locks all messages of the lease, in the usual order.
-    for range in lease::renew(tables, tenant, &[lease], EXTENSION_SECONDS)?.into_iter().flatten() {
+    for range in lease::renew(tables, tenant, &[lease], EXTENSION)?.into_iter().flatten() {
         let Some(gid) = position::holder_of(tables, range.pid, lease) else { continue };
         if let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, range.pid)? {
             file_range(&rows.consumer(tables), lease, &range, &mut unfiled, &ack)?;

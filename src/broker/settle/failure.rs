@@ -21,9 +21,9 @@ use queen_core::names;
 use queen_core::options::WorkerRetries;
 use queen_core::types::{DeadLetterId, Micros, Offset, Timestamp};
 
-/// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
+/// Maximum pause before a retry. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
-const MAX_PAUSE: i64 = 100 * 365 * 86_400_000;
+const MAX_PAUSE: Micros = Micros::from_days(100 * 365);
 
 /// An acknowledgment of one message, as the client has sent it.
 #[derive(Clone, Copy)]
@@ -120,7 +120,7 @@ pub fn pause_end(
     // The first 32 bits of such an id are random.
     let random = || f64::from(uuid::Uuid::new_v4().as_fields().0) / f64::from(u32::MAX);
     let pause = timing.delay(failures, if timing.jitter > 0.0 { random() } else { 0.5 });
-    (pause > 0).then(|| now + Micros::from_millis(pause.min(MAX_PAUSE)))
+    (pause > Micros::ZERO).then(|| now + pause.min(MAX_PAUSE))
 }
 
 /// Counts a failure after which the message at `offset` is retried, and keeps what the consumer has said about it.

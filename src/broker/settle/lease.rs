@@ -185,9 +185,9 @@ pub struct Renewed {
     pub expires_at: Timestamp,
 }
 
-/// Extends leases so that they end at least `seconds` from now. Never shortens a lease. Returns for each lease a list
+/// Extends leases so that they end at least `lease_time` from now. Never shortens a lease. Returns for each lease a list
 /// of the messages that it still contains. If a lease had already ended, its list of messages is empty.
-pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32) -> Result<Vec<Vec<Renewed>>> {
+pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], lease_time: Micros) -> Result<Vec<Vec<Renewed>>> {
     let mut cursors = Vec::new();
     for (n, &lease) in leases.iter().enumerate() {
         for (gid, pid) in cursor::of_lease(tables, lease) {
@@ -203,7 +203,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32
         let extended = with_cursor(tables, tenant, leases[n], (gid, pid), |consumer, before| {
             let mut cursor = before.clone();
             let lease = cursor.lease.as_mut()?;
-            lease.expires_at = lease.expires_at.max(clock::now() + Micros::from_seconds(i64::from(seconds)));
+            lease.expires_at = lease.expires_at.max(clock::now() + lease_time);
             let extended =
                 Renewed { pid, first: before.leased_after() + 1, last: lease.batch_end, expires_at: lease.expires_at };
             if cursor.lease != before.lease {
@@ -214,7 +214,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32
         renewed[n].extend(extended.flatten());
     }
     // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after the groups' cursors.
-    let end = clock::now() + Micros::from_seconds(i64::from(seconds));
+    let end = clock::now() + lease_time;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
         let of_parallel = parallel::renew_lease(tables, tenant, lease, end)?;
         renewed.extend(of_parallel.into_iter().map(|delivery| {

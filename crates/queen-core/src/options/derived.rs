@@ -16,6 +16,12 @@ pub struct ConcurrencyLimits {
 }
 
 impl QueueOptions {
+    /// Returns the option `leaseTime`.
+    #[inline]
+    pub fn lease_length(&self) -> Micros {
+        Micros::from_seconds(self.lease_time.into())
+    }
+
     /// Returns the name of the queue that gets copies of the dead letters of `queue`. Returns `None` if the option
     /// `deadLetterTo` is empty, or names the queue itself.
     pub fn dead_letter_destination(&self, queue: &str) -> Option<String> {

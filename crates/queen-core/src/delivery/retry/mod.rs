@@ -18,15 +18,14 @@ pub const EXHAUSTED: &str = "retries_exhausted";
 pub struct RetryTiming {
     /// How the pause grows from failure to failure.
     pub backoff: Backoff,
-    /// Pause after the first failure, in milliseconds.
-    pub base: i64,
-    /// Maximum pause between two deliveries, in milliseconds. 0 means no limit.
-    pub cap: i64,
+    /// Pause after the first failure.
+    pub base: Micros,
+    /// Maximum pause between two deliveries. Zero means no limit.
+    pub cap: Micros,
     /// Random variation as a share of the pause, 0 to 1.
     pub jitter: f64,
-    /// Time limit for retries, in seconds after the first failure of a message: every later failure is final. 0 means
-    /// no limit.
-    pub max_elapsed: i64,
+    /// Time limit for retries, from the first failure of a message: every later failure is final. Zero means no limit.
+    pub max_elapsed: Micros,
 }
 
 impl RetryTiming {
@@ -34,26 +33,27 @@ impl RetryTiming {
     pub fn of(options: &QueueOptions) -> Self {
         Self {
             backoff: options.retry_backoff,
-            base: i64::from(options.retry_delay),
-            cap: i64::from(options.retry_max_delay),
+            base: Micros::from_millis(options.retry_delay.into()),
+            cap: Micros::from_millis(options.retry_max_delay.into()),
             jitter: options.retry_jitter.share(),
-            max_elapsed: i64::from(options.max_elapsed_seconds),
+            max_elapsed: Micros::from_seconds(options.max_elapsed_seconds.into()),
         }
     }
 
-    /// Returns the pause in milliseconds after `failures` failures in a row. `random` is uniform in `[0, 1)`.
+    /// Returns the pause after `failures` failures in a row, cut to whole milliseconds. `random` is uniform in `[0, 1)`.
     ///
     /// The pause d is `base`, or base · 2^(failures − 1) with exponential backoff, but at most `cap`. With the jitter
     /// j, the pause is then uniform in `[d − j·d, d + j·d]`, but still at most `cap`. So the jitter does not change the
     /// mean pause.
-    pub fn delay(&self, failures: i32, random: f64) -> i64 {
-        let cap = if self.cap > 0 { self.cap } else { i64::MAX };
+    pub fn delay(&self, failures: i32, random: f64) -> Micros {
+        let base = self.base.whole_millis();
+        let cap = if self.cap > Micros::ZERO { self.cap.whole_millis() } else { i64::MAX };
         let pause = match self.backoff {
-            Backoff::None => return 0,
-            Backoff::Fixed => self.base,
+            Backoff::None => return Micros::ZERO,
+            Backoff::Fixed => base,
             Backoff::Exponential => {
                 let doublings = u32::try_from(failures.saturating_sub(1)).unwrap_or(0);
-                2i64.checked_pow(doublings).and_then(|factor| self.base.checked_mul(factor)).unwrap_or(i64::MAX)
+                2i64.checked_pow(doublings).and_then(|factor| base.checked_mul(factor)).unwrap_or(i64::MAX)
             }
         }
         .clamp(0, cap);
@@ -61,25 +61,25 @@ impl RetryTiming {
         let pause = pause.min(i64::MAX / 2);
         let spread = self.jitter.clamp(0.0, 1.0) * pause as f64;
         let shift = spread * (random.clamp(0.0, 1.0) * 2.0 - 1.0);
-        pause.saturating_add(shift as i64).clamp(0, cap)
+        Micros::from_millis(pause.saturating_add(shift as i64).clamp(0, cap))
     }
 
-    /// Returns an upper bound for how long so many retries go on without jitter, in milliseconds.
-    pub fn longest_duration(&self, retries: i32) -> i64 {
+    /// Returns an upper bound for how long so many retries go on without jitter.
+    pub fn longest_duration(&self, retries: i32) -> Micros {
         let first_pauses = match self.backoff {
             Backoff::None => 0,
             Backoff::Fixed => i64::from(retries),
             Backoff::Exponential => 2i64.saturating_pow(retries.unsigned_abs()) - 1,
         };
-        let limits = [self.cap.saturating_mul(retries.into()), self.max_elapsed.saturating_mul(1000)];
-        limits.into_iter().filter(|&limit| limit > 0).fold(self.base.saturating_mul(first_pauses), i64::min)
+        let limits = [self.cap.times(retries.into()), self.max_elapsed];
+        limits.into_iter().filter(|&limit| limit > Micros::ZERO).fold(self.base.times(first_pauses), Micros::min)
     }
 
     /// Returns whether a failure at the time `now` is final, because the message's first failure, at the time
     /// `failing_since`, was too long ago.
     pub fn is_out_of_time(&self, failing_since: Option<Timestamp>, now: Timestamp) -> bool {
         let elapsed = failing_since.map_or(Micros::ZERO, |since| now.saturating_since(since));
-        self.max_elapsed > 0 && elapsed >= Micros::from_seconds(self.max_elapsed)
+        self.max_elapsed > Micros::ZERO && elapsed >= self.max_elapsed
     }
 }
 
