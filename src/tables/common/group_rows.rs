@@ -6,7 +6,7 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Bigint;
-use crate::tables::storage::delivery_hint::Target;
+use crate::tables::common::hint_target::Target;
 use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;

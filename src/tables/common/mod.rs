@@ -1,6 +1,7 @@
 //! What the files of several tables share.
 
 pub mod group_rows;
+pub mod hint_target;
 pub mod new_name;
 pub mod newest_row;
 pub(super) mod rare_feature;
