@@ -125,9 +125,7 @@ impl History {
                 let (old, new) = (before.position(&place), self.state().position(&place));
                 // Two positions are the same if only a hole lies between them.
                 let next = |floor: i64| before.partition(&place).since(floor + 1).first().map(|next| next.offset);
-                let has_stayed = settled
-                    .as_i64()
-                    .is_some_and(|settled| settled <= visible(&old) && next(settled) == next(visible(&old)));
+                let has_stayed = settled.as_i64().is_some_and(|settled| next(settled) == next(visible(&old)));
                 if visible(&old) != visible(&new) && has_stayed && settled != visible(&new) {
                     self.end_up_to(&place, &old, |_| Outcome::Skipped);
                     self.write_position(&place, old);
