@@ -17,8 +17,10 @@ fn found_by_guide(database: &str) -> Vec<(String, String)> {
 fn follow_hint(database: &str, update: &str, owner: &str) {
     let error = error_of(database, update);
     assert!(error.contains(&format!("its owner {owner} is not a superuser")), "{error}");
-    let statement = &error[error.find("DO $fix$").expect("a hint")..error.rfind("$fix$").expect("its end")];
-    shared_cluster().psql(database, &format!("{statement}$fix$"));
+    // Behind the hint, PostgreSQL 18 quotes the update script's statement, which has these marks too.
+    let (_, rest) = error.split_once("DO $fix$").expect("a hint");
+    let (body, _) = rest.split_once("$fix$").expect("its end");
+    shared_cluster().psql(database, &format!("DO $fix${body}$fix$"));
     assert_eq!(found_by_guide(database), []);
 }
 
