@@ -21,8 +21,7 @@ use queen_core::names;
 use queen_core::options::WorkerRetries;
 use queen_core::types::{DeadLetterId, Micros, Offset, Timestamp};
 
-/// Maximum pause before a retry. The pause doubles with each failure, so the time of
-/// the retry could overflow without a limit.
+/// The pause before a retry doubles with each failure, so the time of the retry could overflow without this limit.
 const MAX_PAUSE: Micros = Micros::from_days(100 * 365);
 
 /// An acknowledgment of one message, as the client has sent it.
