@@ -13,7 +13,7 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from move import ROOT, Guide, cluster_sh
+from move import ROOT, Guide, cluster_sh, wait_for
 
 PAGE = (ROOT / "docs/guides/several-servers.md").read_text().split("\n## Add, split or remove a database\n")[1]
 BLOCKS = re.findall(r"^ *```\w[^\n]*\n(.*?)^ *```", PAGE.split("\n## ")[0], re.MULTILINE | re.DOTALL)
@@ -50,6 +50,10 @@ class Shop(Guide):
         """Returns the tenant, kind and queue of what a removal would lose."""
         check = WORK_LEFT.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place))
         return {tuple(line.split("|")[:3]) for line in self.shell(f"exec >&2\n{check}").splitlines()}
+
+    def open_flows(self):
+        """Returns the tenant, queue and id of the flows for which a split must wait."""
+        return [tuple(line.split("|")) for line in self.shell(f"exec >&2\n{OPEN_FLOWS}").splitlines()]
 
     def drain(self, place):
         return self.shell(DRAIN.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place)))
@@ -157,14 +161,14 @@ def test_the_checks_of_a_split_find_an_unfinished_flow_and_the_keys_of_another_t
         connection.execute("SELECT queen.seal_flow(%s)", [flow])
     shop.drain(OLD)
     assert shop.sql(*OLD, "SELECT * FROM queen.flows") == []
-    assert shop.sql(*OLD, OPEN_FLOWS) == [(UUID(TENANT), "payments", flow)]
+    assert shop.open_flows() == [(TENANT, "payments", str(flow))]
     with mock.patch.dict(os.environ, as_tenant):
         shop.drain(OLD)
         shop.pay(OLD, ["bob", "zoe"])
         # Each of these queues has only one kind of work.
         shop.sql(*OLD, "SELECT queen.push('delayed', '1', 'tom', delay => '1 day')")
         shop.sql(*OLD, "SELECT queen.schedule('reports', 'of amy', '@yearly', '1', 'amy')")
-    assert shop.sql(*OLD, OPEN_FLOWS) == []
+    assert shop.open_flows() == []
     left = [("unsettled", "payments"), ("scheduled", "delayed"), ("schedules", "reports")]
     assert shop.work_left(OLD) == {(TENANT, what, queue) for what, queue in left}
     shop.pay(OLD, ["ada", "mia"])
@@ -184,6 +188,53 @@ def test_the_checks_of_a_split_find_an_unfinished_flow_and_the_keys_of_another_t
             shop.drain(place)
         paid = sorted([*earlier, *((customer, number) for customer in customers for number in range(3))])
         assert sorted(shop.booked(place), key=lambda booking: booking[0]) == paid
+
+
+@pytest.mark.parametrize("fate", ["completed", "replayed", "discarded"])
+def test_a_split_waits_for_a_last_job_that_can_still_read_its_members(shop, fate):
+    book = shop.names["book"]
+    with shop.connect(OLD) as connection:
+        flow = book.with_options(key="ada").with_flow_options(keep_members=True).open_flow(connection, "ada", 0)
+        book.with_options(key="zoe", flow=flow).enqueue(connection, "zoe", 0)
+        connection.execute("SELECT queen.seal_flow(%s)", [flow])
+    shop.sql(*OLD, "SELECT queen.ack_lease(lease_id) FROM queen.pop('payments', partition => 'zoe')")
+    finished = "SELECT state = 'finished' FROM queen.maintain(), queen.flows"
+    wait_for("the flow has finished", lambda: shop.sql(*OLD, finished) == [(True,)])
+    waiting = shop.open_flows()
+    assert [line[1:] for line in waiting] == [("payments", str(flow))]
+    if fate != "completed":
+        pop = "FROM queen.pop('payments', partition => 'ada')"
+        shop.sql(*OLD, f"SELECT queen.nack(lease_id, transaction_id, 'away', status => 'dlq') {pop}")
+        assert shop.open_flows() == waiting
+    if fate == "replayed":
+        shop.sql(*OLD, "SELECT queen.dlq_move_all('payments')")
+        assert shop.open_flows() == waiting
+    if fate == "discarded":
+        shop.sql(*OLD, """SELECT queen.dlq_discard(cause => 'test', note => 'no', filter => '{"queue": "payments"}')""")
+    shop.drain(OLD)
+    assert shop.open_flows() == []
+
+
+@pytest.mark.parametrize("conflict", ["payment VALUES ('zoe', 2)", "booking (customer, number) VALUES ('zoe', 2)"])
+def test_a_removal_can_repeat_a_copy_that_has_failed(shop, conflict):
+    shop.shell(COPY)
+    shop.pay(NEW, ["zoe"])
+    shop.drain(NEW)
+    shop.sql(*OLD, f"ALTER TABLE booking ADD UNIQUE (customer, number); INSERT INTO {conflict}")
+    # A user's shell goes on after an error.
+    assert "duplicate key" in shop.shell(f"set +e\n{MERGE}test $? != 0")
+    rows = "SELECT number FROM payment UNION ALL SELECT number FROM booking"
+    assert shop.sql(*OLD, rows) == [(2,)]
+    shop.sql(*OLD, f"DELETE FROM {conflict.split()[0]}")
+    shop.shell(MERGE)
+    assert sorted(shop.sql(*OLD, rows)) == [(0,), (0,), (1,), (1,), (2,), (2,)]
+
+
+def test_a_removal_finds_the_run_of_a_schedule_that_came_after_the_workers(shop):
+    shop.sql(*OLD, "SELECT queen.schedule('reports', 'yearly', '@yearly', '1')")
+    shop.sql(*OLD, "SELECT queen.run_schedule('reports', 'yearly')")
+    shop.sql(*OLD, "SELECT queen.unschedule('reports', 'yearly')")
+    assert [(what, queue) for _, what, queue in shop.work_left(OLD)] == [("unsettled", "reports")]
 
 
 def test_a_split_copies_the_logins_with_their_memberships_and_tenants(shop):
@@ -232,3 +283,6 @@ def test_an_added_database_has_the_queues_and_defaults_of_the_others(shop):
     assert shop.sql("db2", "shop4", setup) == shop.sql(*OLD, setup) != []
     blocks = "SELECT queen.configure_group('payments', NULL) -> 'blockOnDeadLetter'"
     assert shop.sql("db2", "shop4", blocks) == [(True,)]
+    shop.pay(("db2", "shop4"), ["zoe"])
+    shop.drain(("db2", "shop4"))
+    assert shop.sql("db2", "shop4", "SELECT number FROM booking ORDER BY id") == [(0,), (1,), (2,)]
