@@ -30,9 +30,10 @@ async fn cancel(db: &Db, id: &str) -> String {
     db.rows(&format!("SELECT queen.cancel('q', {id}, 'g')")).await
 }
 
-/// Returns the payloads that the group gets until nothing is left.
+/// Returns the payloads that the group gets until nothing is left. A new group starts with the oldest message.
 async fn delivered(db: &Db, group: &str) -> String {
-    let (pop, mut all) = (format!("SELECT payload FROM queen.pop('q', '{group}', auto_ack => true)"), Vec::new());
+    let pop = format!("SELECT payload FROM queen.pop('q', '{group}', auto_ack => true, subscription_mode => 'all')");
+    let mut all = Vec::new();
     loop {
         match db.rows(&pop).await {
             none if none.is_empty() => return all.join(" "),
