@@ -25,6 +25,12 @@ pub async fn a_lone_job_takes_a_pop_an_acknowledgment_and_a_wait(language: Langu
         let scene = Scene::new(language).await;
         let mut statements = Statements::record(&scene).await;
         let _worker = scene.ready_worker(settings).await;
+        // A pop must leave a slot free, and a worker with processes starts a second child only when it needs one.
+        scene.push(["a", "b"].map(|id| task(id, &["gate"]))).await;
+        for id in ["a", "b"] {
+            scene.event("start", id).await;
+        }
+        scene.open_gate();
         statements.until_idle().await;
         let mut counts = Vec::new();
         for id in ["1", "2", "3"] {
