@@ -298,3 +298,16 @@ async fn a_rollback_to_a_savepoint_does_not_undo_an_earlier_cancel() {
     db.run("ROLLBACK TO outer_one; COMMIT").await;
     assert_eq!(delivered(&db, "g").await, "");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn a_duplicate_is_stored_once_its_only_reader_has_skipped_the_original() {
+    let db = queue_with(&[]).await;
+    push(&db, "settled", 1).await;
+    db.run("SELECT queen.pop('q', 'g', partition => 'other', subscription_mode => 'new'); BEGIN").await;
+    let (status, id) = push(&db, "started", 2).await;
+    assert_eq!(status, "duplicate");
+    assert_eq!(cancel(&db, &id).await, "cancelled");
+    db.run("COMMIT").await;
+    assert_eq!(delivered(&db, "g").await, "");
+    assert_eq!(delivered(&db, "later").await, "1 2");
+}
