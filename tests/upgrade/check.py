@@ -39,6 +39,7 @@ def main():
     made[fill].add_argument(
         "--freeze", action="store_true", help="keep leases, pauses, plans and timers alive for 50 years"
     )
+    made[fill].add_argument("--kind", choices=["shop", "plain", "shard"], default="shop", help="the data set")
     made[check].add_argument("--expect", required=True)
     made[check].add_argument("--only-dumped", action="store_true", help="leave out what `load` adds")
     made[load].add_argument("--expect", required=True)

@@ -8,24 +8,14 @@ import psycopg
 from comparison import expect
 from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
+from plain_checks import plain_steps
 from questions import answer, each_question
 from stored_blocks import check_blocks
-from stored_defaults import check_defaults
+from stored_defaults import check_defaults, check_unused_hold
 from stored_grants import check_grants
 from stored_groups import check_ignored, check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
 from undumped import check_undumped
-
-
-def drain(db, queue, group, partition=None):
-    got = []
-    for _ in range(200):
-        messages = db.pop(queue, group, 7, partition)
-        if not messages:
-            break
-        got += messages
-        expect(len(messages), db.complete(messages))
-    return got
 
 
 def steps(db, facts):
@@ -92,7 +82,7 @@ def steps(db, facts):
             and m["offset"] > settled.get(m["partition"], 1 << 60)
             and [m["partition_id"], m["transaction_id"]] not in completed
         ]
-        got = drain(db, "up.orders", group, {"named": "bob", "retrying": "ada"}.get(group))
+        got = db.drain("up.orders", group, {"named": "bob", "retrying": "ada"}.get(group))
         expect(wanted, sorted(([m["partition"], m["offset"], str(m["message_id"])] for m in got), key=lambda m: m[0]))
         if group == "retrying":
             expect(3, got[0]["delivery_attempt"])
@@ -103,12 +93,12 @@ def steps(db, facts):
     def paused_group():
         expect([], db.pop("up.orders", "paused"))
         db.rows("SELECT queen.resume_group('up.orders', 'paused')")
-        expect(["ada-6", "ada-7"], [m["transaction_id"] for m in drain(db, "up.orders", "paused")])
+        expect(["ada-6", "ada-7"], [m["transaction_id"] for m in db.drain("up.orders", "paused")])
 
     yield "paused group", paused_group
     yield "conflation", lambda: expect([{"transaction_id": "ada-7"}], db.pop("up.orders", "latest", 5, "ada"))
     yield "pause after a failure", lambda: expect([], db.pop("up.backoff", "g"))
-    yield "encrypted messages", lambda: expect([1, 2], [m["payload"]["order"] for m in drain(db, "up.secret", "g")])
+    yield "encrypted messages", lambda: expect([1, 2], [m["payload"]["order"] for m in db.drain("up.secret", "g")])
     yield "duplicate", lambda: expect({"status": "duplicate", "offset": 17}, db.push("up.orders", "bob", "bob-17", 0))
     yield "process_once", lambda: expect(False, db.one("SELECT queen.process_once('billing', %s::uuid)", ONCE))
 
@@ -116,12 +106,12 @@ def steps(db, facts):
         for partition in ("ada", "new"):
             db.push("up.orders", partition, f"{partition}-after", 1)
         expect(
-            [["ada", 8], ["new", 0]], sorted([m["partition"], m["offset"]] for m in drain(db, "up.orders", "billing"))
+            [["ada", 8], ["new", 0]], sorted([m["partition"], m["offset"]] for m in db.drain("up.orders", "billing"))
         )
         db.push("up.trimmed", "p", "after", 2)
-        expect([1, 2], [m["offset"] for m in drain(db, "up.trimmed", "new group")])
+        expect([1, 2], [m["offset"] for m in db.drain("up.trimmed", "new group")])
         db.push("up.new", "p", "first", 1)
-        expect([{"transaction_id": "first"}], drain(db, "up.new", "g"))
+        expect([{"transaction_id": "first"}], db.drain("up.new", "g"))
 
     yield "new messages, partitions, groups and queues", new_traffic
 
@@ -201,7 +191,7 @@ def steps(db, facts):
     if facts.get("parallel"):
         yield (
             "parallel partition",
-            lambda: expect(facts["parallel"], sorted(m["transaction_id"] for m in drain(db, "up.jobs", "workers"))),
+            lambda: expect(facts["parallel"], sorted(m["transaction_id"] for m in db.drain("up.jobs", "workers"))),
         )
     if facts.get("timers"):
 
@@ -247,6 +237,9 @@ def steps(db, facts):
 
     yield "a role with direct grants pushes, and reads queen.queues", as_application
 
+    if "unused hold" in facts:
+        yield "a queue of the defaults 0.4 keeps what an unused group holds", partial(check_unused_hold, db)
+
     def maintain():
         db.rows("SELECT queen.maintain()")
         expect(1, db.one("SELECT count(*) FROM queen.messages('up.kept')"))
@@ -262,7 +255,7 @@ def check(options):
         facts.pop("undumped", None)
     db = Database(options.dsn)
     passed = total = 0
-    for name, step in steps(db, facts):
+    for name, step in (plain_steps if "plain" in facts else steps)(db, facts):
         total += 1
         try:
             step()

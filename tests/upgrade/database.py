@@ -2,8 +2,10 @@
 
 import time
 from contextlib import contextmanager
+from typing import Any
 
 import psycopg
+from comparison import expect
 from psycopg.rows import dict_row
 from psycopg.types.json import Jsonb
 
@@ -80,6 +82,21 @@ class Database:
 
     def complete(self, messages):
         return self.one("SELECT queen.ack_lease(%s)", messages[0]["lease_id"])
+
+    def drain(self, queue: str, group: str, partition: str | None = None) -> list[dict[str, Any]]:
+        """Pops and completes all that is due, and returns it."""
+        got: list[dict[str, Any]] = []
+        for _ in range(200):
+            messages = self.pop(queue, group, 7, partition)
+            if not messages:
+                break
+            got += messages
+            expect(len(messages), self.complete(messages))
+        return got
+
+    def maintain(self) -> None:
+        """Runs a round of housekeeping. A call skips it while the background worker runs one."""
+        self.run_timers_until("SELECT NOT coalesce((queen.maintain() ->> 'skipped')::boolean, false)")
 
     def nack(self, message, error, status="failed"):
         return self.rows(

@@ -79,6 +79,11 @@ def answer(db, tenant, sql):
 
 
 def each_question(facts):
+    if "plain" in facts or "shard" in facts:
+        for name in ("queues", "partitions", "groups", "positions", "messages", "dead letters", "events"):
+            yield name, None, questions(facts)[name]
+        yield "flows", None, "SELECT to_jsonb(v) FROM queen.flows v ORDER BY name"
+        return
     for name, sql in questions(facts).items():
         yield name, None, sql
         if name in ("queues", "messages", "positions", "dead letters", "events"):

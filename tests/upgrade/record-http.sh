@@ -29,7 +29,7 @@ export QUEEN_PROGRAM=${CARGO_TARGET_DIR:-$PWD/target}/debug/queen
 
 # These tests are about processes, connections, load and other programs, and send only the plainest requests.
 skipped=()
-for name in cli:: cli_input:: connection_strings:: single_sign_on:: \
+for name in cli:: cli_input:: connection_strings:: generated_clients:: single_sign_on:: \
     connections:: crash:: disconnects:: load:: memory_limits:: \
     nginx:: prometheus_server:: shutdown:: tls:: token_issuers:: unknown_outcome::; do
     skipped+=(--skip "$name")

@@ -15,6 +15,8 @@ from stored_grants import fill_grants
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_kept_flow, fill_outcomes
+from stored_plain import fill_plain
+from stored_shard import fill_shard
 from undumped import fill_undumped, record_undumped
 
 
@@ -243,16 +245,12 @@ def freeze(db):
         UPDATE queen.replay_plan SET approved_digest = digest WHERE approved_digest IS NOT NULL""")
 
 
-def fill(options):
-    db = Database(options.dsn)
-    db.rows("CREATE EXTENSION IF NOT EXISTS queen")
-    if db.one("SELECT count(*) FROM queen.queues"):
-        sys.exit("fill needs a database without queues")
+def fill_shop(db, facts):
     for role in ("upg_app", "upg_operator"):
         if not db.one("SELECT to_regrole(%s)", role):
             db.rows(f"CREATE ROLE {role}")
     db.rows("GRANT queen_operator TO upg_operator")
-    facts = {"leases": [], "plans": {}, "gaps": REASONS}
+    facts.update(leases=[], plans={}, gaps=REASONS)
     if db.has("pop_jobs"):
         # First, because they run housekeeping.
         fill_kept_flow(db, facts)
@@ -275,6 +273,15 @@ def fill(options):
     if db.has("fail_jobs"):
         # Housekeeping would write this row only after 30 days.
         db.rows("INSERT INTO queen.mark_horizon VALUES (queen.current_tenant(), '2020-01-01 00:00Z', '')")
+
+
+def fill(options):
+    db = Database(options.dsn)
+    db.rows("CREATE EXTENSION IF NOT EXISTS queen")
+    if db.one("SELECT count(*) FROM queen.queues"):
+        sys.exit("fill needs a database without queues")
+    facts = {}
+    {"shop": fill_shop, "plain": fill_plain, "shard": fill_shard}[options.kind](db, facts)
     if options.freeze:
         freeze(db)
     if "undumped" in facts:
@@ -283,4 +290,4 @@ def fill(options):
     with open(options.expect, "w") as file:
         json.dump(facts, file, separators=(",", ":"), sort_keys=True)
     print(f"{sum(map(len, facts['answers'].values()))} rows recorded")
-    return report_gaps(db, REASONS)
+    return report_gaps(db, REASONS) if "gaps" in facts else 0

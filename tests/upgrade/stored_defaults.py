@@ -1,5 +1,7 @@
 """Stores the choice of the recommended defaults, and queues with each version of them, under a tenant of its own."""
 
+import time
+
 from comparison import expect
 from database import Database
 
@@ -12,6 +14,9 @@ def fill_defaults(db, facts):
     with db.as_tenant(TENANT):
         db.push("shop.recommended", "p", "before the group", 1)
     facts["defaults"] = True
+    if db.one("SELECT extversion = '0.8.0' FROM pg_extension WHERE extname = 'queen'"):
+        fill_unused_hold(db)
+        facts["unused hold"] = True
     # benches/upgrade.py also fills the last release.
     if db.one("SELECT extversion <> '0.4.0' FROM pg_extension WHERE extname = 'queen'"):
         fill_choices(db)
@@ -19,6 +24,30 @@ def fill_defaults(db, facts):
     if db.has("fail_jobs"):
         fill_shared_count(db)
         facts["shared count"] = True
+
+
+def fill_unused_hold(db: Database) -> None:
+    """Stores three settled messages that only an unused group holds, which has read another partition by name."""
+    with db.as_tenant(TENANT):
+        db.push("shop.held", "named", "named", 0)
+        db.rows("SELECT queen.push_many('shop.held', '{1, 2, 3}', 'held')")
+        expect(1, len(db.drain("shop.held", "unused", "named")))
+        expect(4, len(db.drain("shop.held", "busy")))
+        db.configure("shop.held", groupIdleSeconds=1, completedRetentionSeconds=1, dedupWindowSeconds=1)
+
+
+def held_after_idle_time(db: Database) -> int:
+    """No dump has the groups' activity, so the first round of housekeeping starts their idle time."""
+    db.maintain()
+    time.sleep(2.5)
+    db.maintain()
+    return db.one("SELECT count(*) FROM queen.messages('shop.held', 'held')")
+
+
+def check_unused_hold(db: Database) -> None:
+    with db.as_tenant(TENANT):
+        db.rows("""SELECT queen.configure('shop.held', '{"owner": "ops"}')""")
+        expect(3, held_after_idle_time(db))
 
 
 def fill_shared_count(db: Database) -> None:

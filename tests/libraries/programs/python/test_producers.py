@@ -68,7 +68,7 @@ async def test_the_function_knows_its_job():
     c = contexts[1]
     assert isinstance(c, Context)
     assert (c.job_id, c.job_type, c.queue, c.payload) == (job_id, "remember", "context", {"text": "é😀"})
-    assert (c.attempt, c.max_attempts, c.is_last_attempt, c.deferrals) == (1, 5, False, 0)
+    assert (c.attempt, c.max_attempts, c.is_last_attempt, c.deferrals) == (1, 13, False, 0)
     assert (c.correlation_id, c.headers["tenant"], c.group, c.is_completed) == ("c", 1, "__QUEUE_MODE__", False)
     assert c.age >= 0
 
@@ -160,7 +160,7 @@ async def test_arguments_are_converted_on_request():
     assert seen[:2] == [values, values]
     assert (seen[2][0], seen[2][2]) == ({"size": "small", "price": "1.10"}, "2030-01-02")
     shipping.enqueue(db, *values[:2], "no day", None)
-    await run_all(Worker(shipping, convert=True), "typed")
+    await run_all(Worker(shipping, convert=True, unknown_jobs_wait=0), "typed")
     assert dead_letters("typed") == ["decode_error"]
 
 

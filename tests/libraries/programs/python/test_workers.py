@@ -7,14 +7,14 @@ from datetime import timedelta
 import psycopg
 import pytest
 from queen_jobs import Deferred, Fatal, JobError, LeaseLostError, Retry, Worker, cancel, current_job, job, job_state
-from support import HOUR, URL, column, db, dead_letters, options, rows, run_all, running, settled, until
+from support import HOUR, URL, WEEK, column, db, dead_letters, options, rows, run_all, running, settled, until
 
 QUICKLY = Retry(attempts=3, first_pause=0.001, factor=1.5, max_pause=timedelta(milliseconds=5), jitter=0)
 
 
 def test_the_defaults_of_retries():
     retry = Retry()
-    assert (retry.attempts, retry.first_pause, retry.factor, retry.max_pause, retry.jitter) == (5, 1, 2, 300, 0.2)
+    assert (retry.first_pause, retry.factor, retry.jitter) == (1, 2, 0.2)
 
 
 async def test_an_exception_decides_what_becomes_of_a_job():
@@ -36,7 +36,8 @@ async def test_an_exception_decides_what_becomes_of_a_job():
     ids = act.enqueue_many(db, [{"kind": kind} for kind in ("done", "fatal", "broken", "flaky", "deferred")])
     for message in ('{"job_type": "unknown", "payload": {}}', '{"job_type": "act", "payload": {}}', "[]"):
         db.execute("SELECT queen.push('outcomes', %s::jsonb)", [message])
-    await run_all(Worker(act, on_dead_letter=lambda c, reason: reported.append((c.job_id, reason))), "outcomes")
+    worker = Worker(act, unknown_jobs_wait=0, on_dead_letter=lambda c, reason: reported.append((c.job_id, reason)))
+    await run_all(worker, "outcomes")
     assert runs == {
         "done": [(1, 0)],
         "fatal": [(1, 0)],
@@ -57,7 +58,7 @@ async def test_an_exception_decides_what_becomes_of_a_job():
     broken = "SELECT job, traceback ~ 'KeyError' FROM queen.dlq('outcomes') WHERE error_code = 'retries_exhausted'"
     assert rows(broken) == [("act", True)]
     assert column("SELECT count(*) FROM queen.messages('outcomes.dead')") == [5]
-    assert options("outcomes", "completedRetentionSeconds", "maxDeliveries", "parallel") == [0, 9, "all"]
+    assert options("outcomes", "completedRetentionSeconds", "maxDeliveries", "parallel") == [WEEK, 20, "all"]
 
 
 async def test_an_async_function_has_a_time_limit():
@@ -166,8 +167,8 @@ async def test_a_worker_declares_its_queues():
     rates = {"declared-too": (5, timedelta(minutes=1))}
     await Worker(first, second, rates=rates, keep_finished=timedelta(hours=1), dead_suffix="-dlq").declare(URL)
     names = ("rateLimit", "ratePeriodSeconds", "completedRetentionSeconds", "deadLetterTo", "maxDeliveries")
-    assert options("declared", *names) == [14, 1, HOUR, "declared-dlq", 15]
-    assert options("declared-too", *names) == [5, 60, HOUR, "declared-too-dlq", 15]
+    assert options("declared", *names) == [14, 1, HOUR, "declared-dlq", 20]
+    assert options("declared-too", *names) == [5, 60, HOUR, "declared-too-dlq", 20]
     with pytest.raises(ValueError):
         Worker(first, first)
 

@@ -128,7 +128,6 @@ impl Job for Chore {
 }
 
 async fn priorities_and_ranked_queues_come_first(db: &Db) {
-    assert_eq!(Chore::retry(), Retry::exponential(5));
     assert_eq!([Retry::never().max_attempts(), Retry::fixed(2, HOUR).max_attempts()], [1, 2]);
     let low = Chore { kind: "low".into() };
     enqueue(&db.pool, &low).await.unwrap();

@@ -50,7 +50,7 @@ async fn the_result_of_a_handler_decides_what_becomes_of_its_job(db: &Db) {
         }
     });
     let stats: Stats = worker.stats();
-    db.run_all(worker, "outcomes").await;
+    db.run_all(worker.unknown_jobs_wait(Duration::ZERO), "outcomes").await;
     let runs = "broken 1+0,broken 2+0,broken 3+0,deferred 1+0,deferred 1+1,done 1+0,fatal 1+0,flaky 1+0,flaky 2+0";
     assert_eq!(log.sorted().join(","), runs);
     assert_eq!(retried.sorted(), ["outcomes task 1", "outcomes task 1", "outcomes task 2"]);
@@ -59,7 +59,10 @@ async fn the_result_of_a_handler_decides_what_becomes_of_its_job(db: &Db) {
     assert_eq!(db.dead_letters("outcomes").await, codes);
     assert!(dead.entries().iter().any(|entry| entry.starts_with("task ") && entry.contains("no such mailbox")));
     assert_eq!(db.column("SELECT count(*)::text FROM queen.messages('outcomes.dead')").await, ["5"]);
-    assert_eq!(db.options("outcomes", "completedRetentionSeconds maxDeliveries parallel").await, ["0", "9", "all"]);
+    assert_eq!(
+        db.options("outcomes", "completedRetentionSeconds maxDeliveries parallel").await,
+        ["604800", "20", "all"]
+    );
 }
 
 async fn an_attempt_has_a_time_limit(db: &Db) {

@@ -54,7 +54,7 @@ test("the function knows its job", async () => {
   const [c] = contexts;
   assert.ok(c?.enqueuedAt instanceof Date);
   assert.deepEqual([c.id, c.name, c.queue, c.correlationId, c.headers.tenant], [id, "remember", "context", "c", 1]);
-  assert.deepEqual([c.attempt, c.maxAttempts, c.isLastAttempt, c.deferrals], [1, 5, false, 0]);
+  assert.deepEqual([c.attempt, c.maxAttempts, c.isLastAttempt, c.deferrals], [1, 13, false, 0]);
 });
 
 test("jobs wait, expire and are cancelled", async () => {

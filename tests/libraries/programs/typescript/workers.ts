@@ -27,7 +27,8 @@ test("what a function throws decides what becomes of its job", async () => {
   }
   const [errors, lines] = [new Map<string, unknown>(), [] as string[]];
   const logger: Logger = { info() {}, warn() {}, error: (line) => void lines.push(line) };
-  await runAll({ jobs: [act], logger, onError: (error, { id }) => errors.set(id, error) }, "outcomes");
+  const onError = (error: unknown, { id }: { id: string }) => errors.set(id, error);
+  await runAll({ jobs: [act], logger, onError, unknownJobsWait: "0s" }, "outcomes");
   assert.deepEqual(runs, {
     done: ["1+0"],
     fatal: ["1+0"],
@@ -41,7 +42,7 @@ test("what a function throws decides what becomes of its job", async () => {
   assert.ok(errors.get(ids[2] ?? "") instanceof RangeError);
   assert.match(lines.join(), /no such mailbox/);
   const names = ["completedRetentionSeconds", "deadLetterTo", "maxDeliveries", "parallel"];
-  assert.deepEqual(await options("outcomes", ...names), [604_800, "", 9, "all"]);
+  assert.deepEqual(await options("outcomes", ...names), [604_800, "", 20, "all"]);
 });
 
 test("an attempt has a time limit", async () => {
@@ -130,7 +131,7 @@ test("a worker declares its queues and schedules", async () => {
   ];
   await new Worker({ cron, keepFinished: "1h" }).declare(pool.options satisfies ConnectionOptions);
   const names = ["rateLimit", "ratePeriodSeconds", "completedRetentionSeconds", "maxDeliveries"];
-  assert.deepEqual(await options("cron", ...names), [14, 60, 3600, 15]);
+  assert.deepEqual(await options("cron", ...names), [14, 60, 3600, 20]);
   const schedules = "SELECT concat_ws(' ', name, time_zone, partition) FROM queen.schedules ORDER BY 1";
   assert.deepEqual(await column(schedules), ["long UTC __LOW__", "report Europe/Berlin k"]);
   await pool.query("SELECT queen.run_schedule(queue, name) FROM queen.schedules");
