@@ -17,7 +17,7 @@ from .leases import Leases
 from .settings import WorkerSettings
 from .statements import REPORT
 
-LIBRARY = "python 0.8.0"
+LIBRARY = "python 0.9.0"
 
 PERIOD = 10.0
 """The time between two reports, in seconds."""
