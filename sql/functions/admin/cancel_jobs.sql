@@ -25,7 +25,6 @@
 -- Tables: Those of cancel.
 -- Locks: The changed jobs and their batches, until the transaction ends. Pops of a partition wait while the call writes there.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 CREATE FUNCTION queen.cancel_jobs(
     filter jsonb,
     dry_run boolean DEFAULT false,

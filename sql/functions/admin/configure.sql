@@ -29,7 +29,6 @@
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -20,7 +20,6 @@
 -- Locks: The names of the queue and of the group, and the cursors of the keys that it frees, until the transaction ends.
 --        Pushes and pops do not wait for them.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure_group(
     queue text,
     consumer_group text,

@@ -18,7 +18,6 @@
 -- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: complete; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.drop_consumer_group('nobody');
 CREATE FUNCTION queen.drop_consumer_group(
     consumer_group text,

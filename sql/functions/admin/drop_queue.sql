@@ -15,7 +15,6 @@
 --        wait for the call. If it has to wait, it lets go after half of deadlock_timeout and begins again, so that they do not
 --        fail. After 30 seconds of that, it waits longer each time.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.drop_queue('nowhere');
 CREATE FUNCTION queen.drop_queue(queue text)
     RETURNS boolean

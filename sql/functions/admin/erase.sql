@@ -26,7 +26,6 @@
 -- Locks: The partition and its positions, the names of the queue and its groups, and housekeeping, until the transaction
 --        ends. The call waits for open pushes and acknowledgments there, and gives way as queen.drop_queue does.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.erase('orders', 'nobody', 'test');
 CREATE FUNCTION queen.erase(
     queue text,

@@ -33,7 +33,6 @@
 -- Tables: Those of ack.
 -- Locks: Those of cancel_jobs, and the group's position in each changed ordered partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 -- Test: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}');
 CREATE FUNCTION queen.fail_jobs(
     filter jsonb,

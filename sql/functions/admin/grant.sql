@@ -14,7 +14,6 @@
 -- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).
 -- Locks: The new grants, until the transaction ends. Services do not wait for this lock.
 -- Read-only: no
--- Router: refused; it calls the shards with a role that reaches all queues
 CREATE FUNCTION queen.grant(rights text, queue text, role text, consumer_group text DEFAULT NULL)
     RETURNS integer
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

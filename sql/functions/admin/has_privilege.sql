@@ -13,7 +13,6 @@
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it has no services
 CREATE FUNCTION queen.has_privilege(privilege text, queue text, role text DEFAULT NULL, consumer_group text DEFAULT NULL)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE

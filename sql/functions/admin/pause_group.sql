@@ -15,7 +15,6 @@
 -- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
 --        group (its first pop) or pauses it (an ack), but not for other pops and acks.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pause_group('orders', 'nobody');
 CREATE FUNCTION queen.pause_group(
     queue text,

@@ -11,7 +11,6 @@
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The same as in queen.pause_group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -20,7 +20,6 @@
 -- Tables: Those of run_now.
 -- Locks: The changed jobs or, in an ordered partition, the group's cursor, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 CREATE FUNCTION queen.run_jobs_now(
     filter jsonb,
     dry_run boolean DEFAULT false,

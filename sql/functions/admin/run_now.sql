@@ -19,7 +19,6 @@
 -- Locks: The message or, in an ordered partition, the group's cursor, until the transaction ends. The call waits for a
 --        transaction that is changing them.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.run_now('orders', :id);
 CREATE FUNCTION queen.run_now(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text

@@ -29,7 +29,6 @@
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 --        In a queue with many partitions, one lock stands for the cursors of the idle partitions that stay at their end.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.seek('orders', 'billing', to_end => true);
 CREATE FUNCTION queen.seek(
     queue text,

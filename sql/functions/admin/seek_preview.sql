@@ -13,7 +13,6 @@
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.seek_preview(
     queue text,
     consumer_group text,

@@ -12,7 +12,6 @@
 -- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
 --        parallel partitions.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 -- Test: SELECT queen.set_subscription('nobody', '2026-01-01');
 CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
     RETURNS bigint

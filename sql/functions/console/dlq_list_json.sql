@@ -22,7 +22,6 @@
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_list_json(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -11,7 +11,6 @@
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_record_json(:id);
 CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
     RETURNS text

@@ -13,7 +13,6 @@
 -- Tables: Those of jobs and dlq_failures.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
     RETURNS json
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000

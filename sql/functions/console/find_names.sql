@@ -9,7 +9,6 @@
 -- Tables: queen.queue, queen.subscription, queen.partition (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
     RETURNS json
     LANGUAGE sql STABLE SECURITY DEFINER

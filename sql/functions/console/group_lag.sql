@@ -17,7 +17,6 @@
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
                    partition_ids uuid[], due bigint, due_since timestamptz, reason text, workers int)

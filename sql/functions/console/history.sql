@@ -16,7 +16,6 @@
 -- Tables: queen.count_history, queen.queue, queen.subscription (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.history();
 CREATE FUNCTION queen.history(
     queue text DEFAULT NULL,

@@ -20,7 +20,6 @@
 -- Tables: Those of message_life and jobs; queen.event_type (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: message_life since 0.5.0
 CREATE FUNCTION queen.key_history(
     queue text,

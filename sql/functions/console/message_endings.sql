@@ -11,7 +11,6 @@
 -- Tables: Those of message_outcomes; queen.ignored_event, queen.missed_count, queen.version_history (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: message_outcomes since 0.5.0
 -- Test: SELECT queen.message_endings(:partition_id, 0);
 CREATE FUNCTION queen.message_endings(partition_id uuid, at_offset bigint)

@@ -18,7 +18,6 @@
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: messages since 0.1.0
 -- Test: SELECT queen.message_groups(:id, 0);
 CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)

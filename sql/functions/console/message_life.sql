@@ -28,7 +28,6 @@
 --         (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.message_life(:id, 0);
 CREATE FUNCTION queen.message_life(partition_id uuid, at_offset bigint, redacted boolean DEFAULT false)
     RETURNS json

@@ -7,7 +7,6 @@
 -- Tables: Those of job_result.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: message_groups since 0.3.0
 -- Test: SELECT queen.message_outcomes(:id, 0);
 CREATE FUNCTION queen.message_outcomes(partition_id uuid, at_offset bigint)

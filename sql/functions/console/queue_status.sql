@@ -24,7 +24,6 @@
 -- Tables: Those of depths; queen.dlq_tally, queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.queue_status(
     queue text,
     consumer_group text DEFAULT NULL,

@@ -10,7 +10,6 @@
 -- Tables: Those of queen.depths; queen.dlq_tally (read); queen.count_history (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: repeatable; queen_shards.all_shards()
 CREATE FUNCTION queen.record_counts(all_tenants boolean DEFAULT false)
     RETURNS void
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER

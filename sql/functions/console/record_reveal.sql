@@ -11,7 +11,6 @@
 -- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.record_reveal(:id, 0);
 CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
     RETURNS boolean

@@ -18,7 +18,6 @@
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.tail_messages('orders');
 CREATE FUNCTION queen.tail_messages(
     queue text,

@@ -47,7 +47,6 @@
 -- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
 --        partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.ack(:id, 'a');
 CREATE FUNCTION queen.ack(
     partition_id uuid,

@@ -26,7 +26,6 @@
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: items; partitionId; (SELECT json_agg(r)::text FROM queen.ack_batch({part}::json, $4) r)
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100

@@ -8,7 +8,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.ack_lease(:id);
 CREATE FUNCTION queen.ack_lease(lease_id uuid)
     RETURNS bigint

@@ -11,7 +11,6 @@
 -- Tables: Those of ack_lease.
 -- Locks: Those of ack_lease.
 -- Read-only: no
--- Router: refused; its leases may be on several shards, which would not commit together
 -- Inherits: ack_lease, pop_events since 0.5.0
 -- Test: SELECT queen.ack_leases(ARRAY[:id]);
 CREATE FUNCTION queen.ack_leases(lease_ids uuid[])

@@ -28,7 +28,6 @@
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.nack(:id, 'a');
 CREATE FUNCTION queen.nack(
     lease_id uuid,

@@ -35,7 +35,6 @@
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
 -- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
 -- Read-only: no
--- Router: refused; a router offers wait and pop instead
 -- Test: CALL queen.next('orders', 'billing', timeout_ms => 0);
 CREATE PROCEDURE queen.next(
     queue text,

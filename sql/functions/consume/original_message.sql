@@ -12,7 +12,6 @@
 -- Tables: queen.partition, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: pop, pop_each, pop_jobs since 0.5.0
 -- Test: SELECT queen.original_message(:partition_id, 0);
 CREATE FUNCTION queen.original_message(partition_id uuid, "offset" bigint)

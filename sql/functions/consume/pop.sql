@@ -68,7 +68,6 @@
 --        one, until the transaction ends. The call skips what another transaction has locked. A pop that subscribes the
 --        group also locks the group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pop('orders', 'billing');
 CREATE FUNCTION queen.pop(
     queue text,

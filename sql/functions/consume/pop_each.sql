@@ -21,7 +21,6 @@
 -- Tables: Those of pop.
 -- Locks: Those of pop.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 -- Test: SELECT queen.pop_each('nowhere');
 CREATE FUNCTION queen.pop_each(

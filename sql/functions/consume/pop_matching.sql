@@ -23,7 +23,6 @@
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: any; shard
 -- Test: SELECT queen.pop_matching('nowhere');
 CREATE FUNCTION queen.pop_matching(
     namespace text DEFAULT NULL,

@@ -20,7 +20,6 @@
 -- Locks: The entry for this consumer, message and group, until the transaction ends. It takes no room in PostgreSQL's
 --        lock table.
 -- Read-only: no
--- Router: refused; its mark must commit with the caller's work
 -- Test: SELECT queen.process_once('c', :id);
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS boolean

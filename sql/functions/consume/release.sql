@@ -10,7 +10,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.release(:id);
 CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint

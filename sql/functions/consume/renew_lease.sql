@@ -13,7 +13,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.renew_lease(:id);
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     RETURNS timestamptz

@@ -18,7 +18,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
 -- Read-only: no
--- Router: repeatable; ARRAY(SELECT DISTINCT queen_shards.of_lease(id) FROM unnest({lease_ids}) id)
 -- Test: SELECT queen.renew_leases(ARRAY[:id]);
 CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
     RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)

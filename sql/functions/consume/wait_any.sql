@@ -18,7 +18,6 @@
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_any('{orders}', 'billing', 0);
 CREATE PROCEDURE queen.wait_any(
     queues text[],

@@ -9,7 +9,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 CREATE FUNCTION queen.actor()
     RETURNS text
     LANGUAGE c STABLE PARALLEL RESTRICTED

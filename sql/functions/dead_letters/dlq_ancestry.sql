@@ -10,7 +10,6 @@
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Test: SELECT queen.dlq_ancestry(:id);
 CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
     RETURNS SETOF queen.replay_ancestor

@@ -8,7 +8,6 @@
 -- Tables: queen.discard_request (deleted from); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The request, then its dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_requests', ARRAY[{request_id}]))[1]
 -- Test: SELECT queen.dlq_approve_discard(:id);
 CREATE FUNCTION queen.dlq_approve_discard(request_id uuid)
     RETURNS bigint

@@ -11,7 +11,6 @@
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.dlq_delete(:id, 'a');
 CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
     RETURNS bigint

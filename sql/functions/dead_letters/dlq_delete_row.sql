@@ -9,7 +9,6 @@
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted row, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_delete_row(:id);
 CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
     RETURNS bigint

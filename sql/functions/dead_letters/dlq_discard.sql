@@ -28,7 +28,6 @@
 -- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_discard('{}', 'test', 'n');
 CREATE FUNCTION queen.dlq_discard(
     ids uuid[] DEFAULT NULL,

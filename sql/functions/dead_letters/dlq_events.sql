@@ -29,7 +29,6 @@
 -- Tables: queen.dlq_event, queen.setup_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_events({queue}, coalesce({plan_id}, {dlq_id}), {after_seq} > 0 OR {before_seq} IS NOT NULL)
 CREATE FUNCTION queen.dlq_events(
     queue text DEFAULT NULL,
     plan_id uuid DEFAULT NULL,

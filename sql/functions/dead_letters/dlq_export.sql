@@ -8,7 +8,6 @@
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: complete; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_export(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -31,7 +31,6 @@
 -- Tables: Those of queen.dlq_export.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: refused; call it on the queue's shard
 -- Inherits: dlq_export since 0.6.0
 CREATE FUNCTION queen.dlq_export_v2(
     queue text DEFAULT NULL,

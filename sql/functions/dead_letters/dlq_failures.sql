@@ -9,7 +9,6 @@
 --         queen.dlq_event (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Inherits: dlq_list since 0.1.0
 CREATE FUNCTION queen.dlq_failures(
     queue text DEFAULT NULL,

@@ -8,7 +8,6 @@
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue}); failed_at DESC, id DESC
 CREATE FUNCTION queen.dlq_list(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

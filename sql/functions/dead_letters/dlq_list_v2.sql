@@ -25,7 +25,6 @@
 -- Tables: Those of queen.dlq_list.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: refused; call it on the queue's shard
 -- Inherits: dlq_list since 0.6.0
 CREATE FUNCTION queen.dlq_list_v2(
     queue text DEFAULT NULL,

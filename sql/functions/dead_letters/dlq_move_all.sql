@@ -18,7 +18,6 @@
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_move_all('orders', 'nobody');
 CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS jsonb

@@ -34,7 +34,6 @@
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_move_v1(:id);
 CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_partition text DEFAULT NULL)
     RETURNS jsonb

@@ -12,7 +12,6 @@
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_note('orders', 'billing', 'f', 'n');
 CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text, note text)
     RETURNS void

@@ -12,7 +12,6 @@
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_purge('nowhere');
 CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
     RETURNS bigint

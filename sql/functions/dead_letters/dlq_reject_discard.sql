@@ -7,7 +7,6 @@
 -- Tables: queen.discard_request (deleted from); queen.dlq_event (written).
 -- Locks: The request, until the transaction ends.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_requests', ARRAY[{request_id}]))[1]
 -- Test: SELECT queen.dlq_reject_discard(:id);
 CREATE FUNCTION queen.dlq_reject_discard(request_id uuid)
     RETURNS bigint

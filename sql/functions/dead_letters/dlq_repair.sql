@@ -24,7 +24,6 @@
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_repair(:id, '1', 'reason');
 CREATE FUNCTION queen.dlq_repair(
     dlq_id uuid,

@@ -14,7 +14,6 @@
 -- Tables: queen.dead_letter_record (read); queen.discard_request, queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_request_discard('{}', 'test', 'n');
 CREATE FUNCTION queen.dlq_request_discard(ids uuid[] DEFAULT NULL, cause text DEFAULT NULL, note text DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS jsonb

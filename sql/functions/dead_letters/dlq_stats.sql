@@ -15,7 +15,6 @@
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_stats(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

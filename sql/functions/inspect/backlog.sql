@@ -13,7 +13,6 @@
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.backlog(
     queue text,
     consumer_group text DEFAULT NULL,

@@ -16,7 +16,6 @@
 -- Tables: pg_stat_activity, pg_prepared_xacts and pg_locks; queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.5.0
 CREATE FUNCTION queen.blocking_transactions()
     RETURNS TABLE (pid int, login text, since timestamptz, queue text, consumer_group text, waiting bigint, statement text)

@@ -11,7 +11,6 @@
 -- Tables: Those of jobs.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 -- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.count_jobs(
     filter jsonb,

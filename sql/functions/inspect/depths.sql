@@ -22,7 +22,6 @@
 --         queen.ready, queen.queue_summary, queen.partition_summary, queen.changed_partition, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: queues since 0.1.0
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                              OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,

@@ -8,7 +8,6 @@
 -- Tables: queen.compatible_release (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.5.0
 -- Test: SELECT queen.disk_space();
 CREATE FUNCTION queen.disk_space()

@@ -15,7 +15,6 @@
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.find_messages('a');
 CREATE FUNCTION queen.find_messages(
     id text,

@@ -14,7 +14,6 @@
 -- Tables: Those of jobs; queen.transaction_id (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job('orders', :id);
 CREATE FUNCTION queen.job(queue text, message_id uuid, redacted boolean DEFAULT false)
     RETURNS json

@@ -11,7 +11,6 @@
 -- Tables: Those of depths; queen.timer (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.job_counts(queue text DEFAULT NULL, consumer_group text DEFAULT NULL,
                                  OUT scheduled bigint, OUT running bigint, OUT retrying bigint)
     LANGUAGE plpgsql STABLE SECURITY DEFINER COST 100000

@@ -20,7 +20,6 @@
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue}); page_cursor COLLATE "C"
 CREATE FUNCTION queen.jobs(
     state text,
     queue text DEFAULT NULL,

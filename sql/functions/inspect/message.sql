@@ -14,7 +14,6 @@
 --         queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.message(:id, 'a');
 CREATE FUNCTION queen.message(partition_id uuid, transaction_id text, jsonb_payload boolean DEFAULT true,
                               redacted boolean DEFAULT false)

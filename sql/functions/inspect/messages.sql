@@ -34,7 +34,6 @@
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_list({queue}, {partition_ids}, NULL); page_cursor COLLATE "C" DESC
 -- Test: SELECT queen.messages();
 CREATE FUNCTION queen.messages(
     queue text DEFAULT NULL,

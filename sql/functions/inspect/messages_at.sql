@@ -17,7 +17,6 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: complete; ARRAY(SELECT DISTINCT queen_shards.of_partition(id::text) FROM unnest({partition_ids}) id)
 -- Inherits: messages since 0.1.0
 -- Test: SELECT queen.messages_at('{}', '{}');
 CREATE FUNCTION queen.messages_at(

@@ -22,7 +22,6 @@
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: group_partitions since 0.1.0
 CREATE FUNCTION queen.partition_list(
     queue text,

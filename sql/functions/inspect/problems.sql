@@ -9,7 +9,6 @@
 -- Tables: Those of status.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: local
 -- Test: SELECT queen.problems();
 CREATE FUNCTION queen.problems()
     RETURNS TABLE (severity text, kind text, queue text, consumer_group text, count bigint, since timestamptz, description text,

@@ -17,7 +17,6 @@
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.rate('orders');
 CREATE FUNCTION queen.rate(
     queue text,

@@ -14,7 +14,6 @@
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.read(:id, 0);
 CREATE FUNCTION queen.read(partition_id uuid, from_offset bigint, max_rows int DEFAULT 100)
     RETURNS SETOF queen.stored_message

@@ -20,7 +20,6 @@
 -- Tables: The same as in queen.messages.
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.search_messages('$');
 CREATE FUNCTION queen.search_messages(
     condition jsonpath,

@@ -21,7 +21,6 @@
 --         queen.retry_streak (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.4.0
 CREATE FUNCTION queen.stalls(
     of_queues text[] DEFAULT NULL

@@ -98,7 +98,6 @@
 --         queen.failed_attempt, queen.discard_request, and those of the views schedules, flows and workers (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     RETURNS json
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000

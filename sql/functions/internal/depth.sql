@@ -13,7 +13,6 @@
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: queues, consumer_groups since 0.1.0
 CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,

@@ -9,7 +9,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: dlq_list_json since 0.2.0
 -- Test: SELECT queen.dlq_matches(NULL, NULL, NULL, NULL);
 CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)

@@ -6,7 +6,6 @@
 -- Tables: queen.dead_letter_record (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters({ids})
 -- Test: SELECT queen.dlq_record_reveal('{}');
 CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
     RETURNS void

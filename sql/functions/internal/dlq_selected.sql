@@ -10,7 +10,6 @@
 -- Tables: queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection({ids}, {filter})
 CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
     RETURNS uuid[]
     LANGUAGE sql STABLE SECURITY DEFINER

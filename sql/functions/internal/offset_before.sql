@@ -14,7 +14,6 @@
 -- Tables: queen.segment, queen.partition, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: partitions, group_partitions since 0.1.0
 -- Test: SELECT queen.offset_before(1, -1, 0, '2026-01-01');
 CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)

@@ -7,7 +7,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: search_messages since 0.2.0
 CREATE FUNCTION queen.payload_filter(path text)
     RETURNS jsonpath

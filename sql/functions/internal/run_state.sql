@@ -7,7 +7,6 @@
 -- Tables: Those of job_result; queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: schedules since 0.3.0
 -- Test: SELECT queen.run_state('orders', :id);
 CREATE FUNCTION queen.run_state(queue text, message_id uuid, OUT state text, OUT outcome text)

@@ -16,7 +16,6 @@
 -- Tables: queen.processed_message, queen.processed_in_group (read).
 -- Locks: None.
 -- Read-only: no
--- Router: refused; the completion must commit with the caller's work
 -- Test: SELECT queen.begin_once('c', '{}', 'billing');
 CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_group text)
     RETURNS json

@@ -11,7 +11,6 @@
 -- Tables: queen.ready, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_events, pop_jobs since 0.5.0
 CREATE FUNCTION queen.count_blocked_keys(queue text, consumer_group text DEFAULT NULL)
     RETURNS bigint

@@ -40,7 +40,6 @@
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.declare_events(
     queue text,
     consumer_group text,

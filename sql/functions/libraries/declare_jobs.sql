@@ -32,7 +32,6 @@
 -- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.2.0
 CREATE FUNCTION queen.declare_jobs(queue text, consumer_group text DEFAULT '__QUEUE_MODE__', settings jsonb DEFAULT '{}')
     RETURNS jsonb

@@ -13,7 +13,6 @@
 -- Tables: Those of ack.
 -- Locks: Those of ack_lease.
 -- Read-only: no
--- Router: refused; it refuses begin_once, too
 -- Test: SELECT queen.fail_once(:id, '{}', '{"error": "e"}');
 CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
     RETURNS bigint

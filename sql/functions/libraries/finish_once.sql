@@ -20,7 +20,6 @@
 -- Tables: Those of ack and process_once.
 -- Locks: Those of ack_lease, and then those of process_once.
 -- Read-only: no
--- Router: refused; the completion must commit with the caller's work
 -- Test: SELECT queen.finish_once(pg_catalog.pg_current_xact_id()::pg_catalog.text, 'c', '{}', 'billing', :id);
 CREATE FUNCTION queen.finish_once(
     transaction text,

@@ -13,7 +13,6 @@
 -- Tables: queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 CREATE FUNCTION queen.has_handler(queue text, consumer_group text, job_type text, worker text)
     RETURNS boolean

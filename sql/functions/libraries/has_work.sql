@@ -13,7 +13,6 @@
 -- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
     RETURNS boolean

@@ -11,7 +11,6 @@
 -- Tables: queen.queue, queen.subscription, queen.first_wait (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_each since 0.4.0
 CREATE FUNCTION queen.job_setup(
     queue text,

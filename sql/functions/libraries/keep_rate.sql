@@ -17,7 +17,6 @@
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
 -- Locks: At the start, or if the queue has another limit: the name of the queue, as in declare_jobs.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.3.0
 CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_limit integer, period_seconds integer)
     RETURNS TABLE (status text, again_in double precision)

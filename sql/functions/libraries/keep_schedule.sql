@@ -21,7 +21,6 @@
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: schedule since 0.3.0
 CREATE FUNCTION queen.keep_schedule(
     worker text,

@@ -29,7 +29,6 @@
 -- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count, queen.ignored_event (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pop_events('events', 'g', '{"handlers": [{"types": ["a"]}]}');
 CREATE FUNCTION queen.pop_events(
     queue text,

@@ -18,7 +18,6 @@
 -- Tables: Those of pop and declare_jobs.
 -- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_each since 0.4.0
 -- Test: SELECT queen.pop_jobs('nowhere');
 CREATE FUNCTION queen.pop_jobs(

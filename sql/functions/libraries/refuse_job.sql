@@ -17,7 +17,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.segment, queen.worker_report (read); queen.refused_job, queen.rate_window (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Inherits: pop, pop_each since 0.4.0
 -- Test: SELECT queen.refuse_job(:id, 't', 'w', 'j');
 CREATE FUNCTION queen.refuse_job(

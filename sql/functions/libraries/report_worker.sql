@@ -17,7 +17,6 @@
 -- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
 -- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
 -- Read-only: no
--- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
 -- Inherits: pop since 0.2.0
 CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
     RETURNS void

@@ -48,7 +48,6 @@
 -- Tables: queen.queue, queen.subscription, queen.worker_report, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it checks one server
 -- Inherits: configure_json since 0.4.0
 CREATE FUNCTION queen.checkup()
     RETURNS TABLE (kind text, subject text, harm text, statement text, needs_restart boolean)

@@ -5,7 +5,6 @@
 -- Tables: queen.compatible_release (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.first_answering()
 -- Inherits: configure_json since 0.2.0
 CREATE FUNCTION queen.compatibility()
     RETURNS text

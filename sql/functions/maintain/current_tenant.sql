@@ -9,7 +9,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: maintenance since 0.3.0
 CREATE FUNCTION queen.current_tenant()
     RETURNS uuid

@@ -13,7 +13,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Test: SELECT queen.decode_segment(NULL);
 CREATE FUNCTION queen.decode_segment(segment bytea)
     RETURNS SETOF queen.frame

@@ -9,7 +9,6 @@
 -- Tables: queen.compatible_release, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; CASE WHEN {queue} IS NULL THEN queen_shards.first_answering() ELSE queen_shards.of_queue({queue}) END
 -- Inherits: pop, pop_each, declare_jobs, configure_json since 0.4.0
 CREATE FUNCTION queen.defaults(queue text DEFAULT NULL)
     RETURNS jsonb

@@ -13,7 +13,6 @@
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 CREATE FUNCTION queen.help(name text DEFAULT NULL)
     RETURNS SETOF text
     LANGUAGE plpgsql STABLE ROWS 100

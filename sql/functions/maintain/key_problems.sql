@@ -10,7 +10,6 @@
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: status since 0.2.0
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)

@@ -15,7 +15,6 @@
 -- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open. Only a partition
 --        whose retry pause the call has ended stays locked for its group.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000

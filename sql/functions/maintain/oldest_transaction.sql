@@ -7,7 +7,6 @@
 -- Example: SELECT queen.oldest_transaction();
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.oldest_transaction()
     RETURNS interval
     LANGUAGE sql VOLATILE SECURITY DEFINER

@@ -15,7 +15,6 @@
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
 -- Locks: A push to a partition without messages may wait for the current step, which takes at most about 250 ms.
 -- Read-only: no
--- Router: each
 -- Inherits: maintain since 0.1.0
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c

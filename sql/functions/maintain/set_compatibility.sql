@@ -25,7 +25,6 @@
 -- Tables: queen.compatible_release (inserted, deleted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
--- Router: refused; each shard has its own choice
 CREATE FUNCTION queen.set_compatibility(release text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE

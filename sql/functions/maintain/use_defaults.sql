@@ -13,7 +13,6 @@
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
--- Router: refused; each shard has its own choice
 -- Test: SELECT queen.use_defaults(NULL);
 CREATE FUNCTION queen.use_defaults(version text)
     RETURNS SETOF text

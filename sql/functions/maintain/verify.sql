@@ -13,7 +13,6 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: complete; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.verify();
 CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
     RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)

@@ -14,7 +14,6 @@
 -- Tables: Those of ack; queen.job_value (written).
 -- Locks: Those of ack.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.ack_with_result(:id, 'a', '1');
 CREATE FUNCTION queen.ack_with_result(lease_id uuid, transaction_id text, result text)
     RETURNS queen.ack_result

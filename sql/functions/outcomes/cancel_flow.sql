@@ -16,7 +16,6 @@
 -- Tables: Those of cancel_jobs; queen.flow (written); queen.watched_job, queen.flow_member (read).
 -- Locks: Those of cancel_jobs. The call waits for open transactions that have added members.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{flow_id}]))[1]
 -- Test: SELECT queen.cancel_flow(:flow_id);
 CREATE FUNCTION queen.cancel_flow(
     flow_id uuid

@@ -11,7 +11,6 @@
 -- Tables: queen.flow (written); queen.watched_job (read).
 -- Locks: The flow, until the transaction ends.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.configure_flow(:flow_id);
 CREATE FUNCTION queen.configure_flow(
     flow_id uuid,

@@ -13,7 +13,6 @@
 -- Tables: Those of job_result; queen.flow, queen.flow_member, queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{flow_id}]))[1]
 -- Test: SELECT queen.flow_members(:flow_id);
 CREATE FUNCTION queen.flow_members(
     flow_id uuid,

@@ -6,7 +6,6 @@
 -- Tables: queen.flow, queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{id}]))[1]
 -- Test: SELECT queen.flow_state(:flow_id);
 CREATE FUNCTION queen.flow_state(id uuid)
     RETURNS TABLE (flow_id uuid, name text, queue text, parent_id uuid, state text, total bigint, unfinished bigint,

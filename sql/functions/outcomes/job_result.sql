@@ -26,7 +26,6 @@
 -- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer, queen.kept_outcome (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job_result('nowhere', :id);
 CREATE FUNCTION queen.job_result(
     queue text,

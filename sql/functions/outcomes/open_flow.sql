@@ -18,7 +18,6 @@
 -- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.open_flow('last', '1');
 CREATE FUNCTION queen.open_flow(
     queue text,

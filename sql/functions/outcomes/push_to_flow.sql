@@ -22,7 +22,6 @@
 -- Tables: Those of push; queen.flow (read); queen.watched_job (written).
 -- Locks: Those of push. The flow does not finish before the transaction ends. Others can add members meanwhile.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.push_to_flow(:flow_id, 'member', '1');
 CREATE FUNCTION queen.push_to_flow(
     flow_id uuid,

@@ -9,7 +9,6 @@
 -- Tables: queen.flow (written).
 -- Locks: The flow is not counted until the transaction ends. Others can add members meanwhile.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.seal_flow(:flow_id);
 CREATE FUNCTION queen.seal_flow(flow_id uuid)
     RETURNS boolean

@@ -13,7 +13,6 @@
 -- Tables: queen.cursor, queen.delivery, queen.segment (read); queen.job_value (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.set_progress(:id, 'a', '1');
 CREATE FUNCTION queen.set_progress(lease_id uuid, transaction_id text, progress jsonb)
     RETURNS boolean

@@ -15,7 +15,6 @@
 -- Tables: Those of job_result.
 -- Locks: None.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_job('nowhere', :id, 0);
 CREATE PROCEDURE queen.wait_job(
     queue text,

@@ -29,7 +29,6 @@
 -- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
 --        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.cancel('orders', :id);
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text

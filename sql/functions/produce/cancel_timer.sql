@@ -16,7 +16,6 @@
 -- Tables: queen.timer (deleted from); queen.cancelled_timer (written).
 -- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -10,7 +10,6 @@
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 -- Read-only: no
--- Router: refused; it acts on the caller's transaction, which no shard sees
 CREATE FUNCTION queen.flush()
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

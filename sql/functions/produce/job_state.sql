@@ -22,7 +22,6 @@
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.job_alias (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job_state('orders', :id);
 CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text

@@ -72,7 +72,6 @@
 --        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push(
     queue text,
     payload jsonb,

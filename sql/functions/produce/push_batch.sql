@@ -22,7 +22,6 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
 -- Locks: The partitions, in ascending order, until the commit.
 -- Read-only: no
--- Router: items; queue; (SELECT json_agg(r)::text FROM queen.push_batch({part}::json) r)
 CREATE FUNCTION queen.push_batch(items json)
     RETURNS SETOF queen.push_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100

@@ -18,7 +18,6 @@
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 -- Read-only: no
--- Router: items; queue; (SELECT json_agg(r)::text FROM queen.push_items({part}) r)
 -- Inherits: push since 0.2.0
 CREATE FUNCTION queen.push_items(items text)
     RETURNS SETOF queen.push_result

@@ -14,7 +14,6 @@
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push_many(
     queue text,
     payloads jsonb[],

@@ -11,7 +11,6 @@
 -- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push.
 -- Locks: Those of push. In REPEATABLE READ, also those of unschedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.run_schedule(queue text, name text)
     RETURNS uuid
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

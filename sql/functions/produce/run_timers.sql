@@ -17,7 +17,6 @@
 -- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
 --        waits at most 50 ms for a partition, and then tries again later.
 -- Read-only: no
--- Router: each
 CREATE PROCEDURE queen.run_timers(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_timers';

@@ -31,7 +31,6 @@
 --        not wait for a transaction that is itself waiting for the caller, unless both change the same schedule. Sessions
 --        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: push since 0.2.0
 CREATE FUNCTION queen.schedule(
     queue text,

@@ -13,7 +13,6 @@
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
     RETURNS queen.stored_message
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100

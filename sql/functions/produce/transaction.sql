@@ -23,7 +23,6 @@
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
 --        ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.transaction(operations json)
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

@@ -11,7 +11,6 @@
 -- Tables: queen.timer (updated); queen.dlq_event (written).
 -- Locks: Until the transaction ends, the schedule does not run, and other changes wait as for schedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.unschedule(queue text, name text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

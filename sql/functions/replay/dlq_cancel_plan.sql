@@ -12,7 +12,6 @@
 -- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The plan, then its dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_cancel_plan(:id);
 CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
     RETURNS jsonb

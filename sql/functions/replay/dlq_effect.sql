@@ -16,7 +16,6 @@
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection({ids}, {filter})
 CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS TABLE (label text, value text)
     LANGUAGE plpgsql VOLATILE ROWS 10

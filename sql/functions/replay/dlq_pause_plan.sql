@@ -11,7 +11,6 @@
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_pause_plan(:id);
 CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
     RETURNS jsonb

@@ -74,7 +74,6 @@
 --         (written).
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_plan('reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan(
     reason text,

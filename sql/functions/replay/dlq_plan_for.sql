@@ -21,7 +21,6 @@
 -- Tables: Those of queen.dlq_plan.
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_plan_for('group', 'reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan_for(
     replay_to text,

@@ -12,7 +12,6 @@
 --         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_records(:id);
 CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NULL, after int DEFAULT NULL, max_rows int DEFAULT 100)
     RETURNS SETOF queen.replay_record

@@ -17,7 +17,6 @@
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.queue (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_repair(:id);
 CREATE FUNCTION queen.dlq_plan_repair(plan_id uuid, redacted boolean DEFAULT false)
     RETURNS TABLE (dlq_id uuid, original text, repaired text, difference text, is_redacted boolean)

@@ -34,7 +34,6 @@
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_status(:id);
 CREATE FUNCTION queen.dlq_plan_status(plan_id uuid)
     RETURNS jsonb

@@ -10,7 +10,6 @@
 -- Tables: Those of queen.dlq_repair.
 -- Locks: The plan, then the locks of queen.dlq_move_v1.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_send_repair(:id);
 CREATE FUNCTION queen.dlq_send_repair(plan_id uuid)
     RETURNS jsonb

@@ -12,7 +12,6 @@
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_widen(:id);
 CREATE FUNCTION queen.dlq_widen(plan_id uuid)
     RETURNS jsonb

@@ -19,7 +19,6 @@
 -- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
 --        waits 50 ms for a lock is undone, and tried again later.
 -- Read-only: no
--- Router: each
 -- Test: CALL queen.run_replays(0);
 CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c

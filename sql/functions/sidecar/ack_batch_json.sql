@@ -11,7 +11,6 @@
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The same as in queen.ack_batch.
 -- Read-only: no
--- Router: items; partitionId; queen.ack_batch_json({part}, $4)
 CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

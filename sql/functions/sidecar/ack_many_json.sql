@@ -16,7 +16,6 @@
 --        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
 --        order, so such calls cannot deadlock.
 -- Read-only: no
--- Router: items; acknowledgments; queen.ack_many_json({part})
 CREATE FUNCTION queen.ack_many_json(requests text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

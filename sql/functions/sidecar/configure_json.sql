@@ -12,7 +12,6 @@
 -- Tables: The same as in queen.configure.
 -- Locks: The same as in queen.configure.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.1.0
 CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
     RETURNS text

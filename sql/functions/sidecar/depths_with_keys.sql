@@ -10,7 +10,6 @@
 -- Tables: Those of depths; queen.dead_letter_record, queen.outcome, queen.ignored_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: depths since 0.6.0
 CREATE FUNCTION queen.depths_with_keys()
     RETURNS TABLE (queue text, consumer_group text, partitions bigint, messages bigint, pending bigint, processing bigint,

@@ -18,7 +18,6 @@
 --         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
 -- Read-only: yes
--- Router: items; queue; queen.due_json({part})
 CREATE FUNCTION queen.due_json(watches text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -7,7 +7,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Test: SELECT queen.job_json(NULL);
 CREATE FUNCTION queen.job_json(job queen.job_entry)
     RETURNS json

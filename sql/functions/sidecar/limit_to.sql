@@ -11,7 +11,6 @@
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it calls the shards with a role that reaches all queues
 CREATE FUNCTION queen.limit_to(role text, push_to text[] DEFAULT NULL)
     RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE

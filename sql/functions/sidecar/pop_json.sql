@@ -28,7 +28,6 @@
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.pop_json(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

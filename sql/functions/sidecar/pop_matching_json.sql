@@ -18,7 +18,6 @@
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: any; shard
 CREATE FUNCTION queen.pop_matching_json(
     namespace text DEFAULT NULL,
     task text DEFAULT NULL,

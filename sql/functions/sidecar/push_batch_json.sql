@@ -10,7 +10,6 @@
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 -- Read-only: no
--- Router: items; queue; queen.push_batch_json({part})
 CREATE FUNCTION queen.push_batch_json(items text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -11,7 +11,6 @@
 -- Tables: The same as in queen.renew_lease.
 -- Locks: The same as in queen.renew_lease.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50

@@ -11,7 +11,6 @@
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it has no services
 -- Inherits: limit_to since 0.6.0
 CREATE FUNCTION queen.require_grant(privilege text, queue text, consumer_group text)
     RETURNS void

@@ -12,7 +12,6 @@
 -- Tables: queen.actor_name (written).
 -- Locks: The person's row.
 -- Read-only: no
--- Router: one; 0
 CREATE FUNCTION queen.set_actor_name(actor text, name text, as_of timestamptz DEFAULT NULL)
     RETURNS boolean
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER

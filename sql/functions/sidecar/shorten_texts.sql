@@ -9,7 +9,6 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: dlq_list_json since 0.2.0
 -- Test: SELECT queen.shorten_texts('1', 1);
 CREATE FUNCTION queen.shorten_texts(item jsonb, items bigint)

@@ -17,7 +17,6 @@
 -- Tables: queen.timer (written, deleted from); queen.queue (read).
 -- Locks: The rows of the timers, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

@@ -16,7 +16,6 @@
 -- Tables: The same as in queen.transaction.
 -- Locks: The same as in queen.transaction.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

@@ -23,7 +23,6 @@
 -- Tables: queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_changes(NULL, 0);
 CREATE PROCEDURE queen.wait_changes(
     since text,

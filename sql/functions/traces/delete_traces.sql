@@ -9,7 +9,6 @@
 -- Tables: queen.trace, queen.trace_name (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 CREATE FUNCTION queen.delete_traces(older_than interval)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

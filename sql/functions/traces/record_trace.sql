@@ -18,7 +18,6 @@
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.record_trace(:partition_id, 'a', '1');
 CREATE FUNCTION queen.record_trace(
     partition_id uuid,

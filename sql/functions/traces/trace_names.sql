@@ -13,7 +13,6 @@
 -- Tables: queen.trace_name (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
     RETURNS TABLE (trace_name text, trace_count bigint, message_count bigint, last_seen_at timestamptz, total bigint)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50

@@ -9,7 +9,6 @@
 -- Tables: queen.trace (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.traces(:id, 'a');
 CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
     RETURNS SETOF queen.trace_event

@@ -12,7 +12,6 @@
 -- Tables: queen.trace, queen.trace_name (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards(); created_at DESC, id DESC
 CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
     RETURNS SETOF queen.trace_event
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
