@@ -288,16 +288,16 @@ impl<'a> Consumer<'a> {
 
     /// Lets the next retry become due. Returns whether there is one.
     pub async fn pass_pause(&mut self) -> bool {
+        let filter = json!({"queue": self.queue, "state": "retrying"});
         if self.http.is_some() {
-            let filter = json!({"queue": self.queue, "state": "retrying"});
             let row = self.sql.query_one("SELECT queen.run_jobs_now($1)", &[&filter]).await;
             return row.expect("run_jobs_now").get::<_, Value>(0)["matched"] != 0;
         }
         // Keys that have failed together are due within microseconds. The further 10 ms let them come together.
         let sleep = "SELECT seconds, pg_sleep(seconds + 0.01)
-                       FROM (SELECT extract(epoch FROM min(due_at) - clock_timestamp())::float8 AS seconds
-                               FROM queen.jobs('retrying', $1)) next";
-        let seconds: Option<f64> = self.sql.query_one(sleep, &[&self.queue]).await.expect("a sleep").get(0);
+                       FROM (SELECT extract(epoch FROM min((job ->> 'dueAt')::timestamptz) - clock_timestamp())::float8 AS seconds
+                               FROM json_array_elements(queen.list_jobs($1) -> 'jobs') job) next";
+        let seconds: Option<f64> = self.sql.query_one(sleep, &[&filter]).await.expect("a sleep").get(0);
         self.history.pauses.extend(seconds);
         seconds.is_some()
     }

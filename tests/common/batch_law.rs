@@ -5,7 +5,7 @@
 
 use crate::batch_consumer::{Consumer, Reporting, Script};
 use crate::sidecar::{Sidecar, Value, json};
-use crate::{Client, defaults, is_long};
+use crate::{Client, is_long};
 use std::collections::BTreeSet;
 
 /// When a failure is final.
@@ -53,11 +53,6 @@ struct Case {
 pub struct Law<'a> {
     pub sql: &'a Client,
     pub http: Option<&'a Sidecar>,
-}
-
-/// Gives the recommended defaults to the databases that the running test creates from now on.
-pub fn pin_defaults() {
-    defaults::pin(defaults::RECOMMENDED, "an ordered partition counts failures and deliveries");
 }
 
 impl Law<'_> {

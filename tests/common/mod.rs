@@ -11,7 +11,7 @@
 //! # }
 //! ```
 //!
-//! A database has the recommended [`defaults`]. Its test can choose an engine: see [`on_both_engines`].
+//! A database has had only `CREATE EXTENSION queen`. Its test can choose an engine: see [`on_both_engines`].
 //!
 //! Tests that need other settings or crash PostgreSQL start their own cluster: [`Cluster::start_with`] for settings,
 //! [`Cluster::durable`] for crashes. A cluster listens only on a unix socket, in a folder of its own. As root,
@@ -31,7 +31,6 @@ pub mod client_host;
 pub mod clock;
 pub mod compare;
 pub mod contract;
-pub mod defaults;
 mod engine;
 mod folders;
 pub mod frozen;
@@ -261,19 +260,11 @@ impl Cluster {
 
     /// [`Self::fresh_database`] for tests that are not async.
     pub fn fresh_database_blocking(&self) -> String {
-        self.database_with_defaults(defaults::current())
-    }
-
-    /// As [`Self::fresh_database`], for a test that compares versions of the defaults, or runs the program of a release.
-    pub fn database_with_defaults(&self, version: &str) -> String {
         let name = format!("t{}", self.database_number());
         self.template.call_once(|| self.create_template());
         // Copying files is faster than writing their pages to the WAL, but its checkpoints would weaken crash tests.
         let strategy = if self.is_shared { "FILE_COPY" } else { "WAL_LOG" };
         self.create_database(&name, &format!("TEMPLATE {TEMPLATE} STRATEGY {strategy}"));
-        if version != defaults::of_run() {
-            self.psql(&name, &defaults::statement(version));
-        }
         name
     }
 
@@ -354,7 +345,6 @@ impl Cluster {
         // The reserve for a full disk and the catalogs' dead rows would only make each copy larger.
         self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
         self.psql(TEMPLATE, "VACUUM FULL queen.reserve, pg_proc, pg_class, pg_attribute, pg_description, pg_depend, pg_type, pg_rewrite");
-        self.psql(TEMPLATE, &defaults::statement(defaults::of_run()));
         // Otherwise the first queue, group and partition all have the key 1, and no test notices that code confuses them.
         // The sequences stay uncalled, by which queen knows a database that never had a queue.
         self.psql(
@@ -535,9 +525,6 @@ impl Cluster {
         start
             .args(["-w", "-t", "60", "-l"])
             .arg(self.log_file())
-            // The server's own connections to other databases, such as those of a router, lead to this cluster.
-            .env("PGHOST", &self.dir)
-            .env("PGPORT", PORT)
             .env("LD_PRELOAD", clock::library())
             // PostgreSQL inherits stdout and stderr. If they were pipes, reading them would last until PostgreSQL
             // stops.

@@ -34,7 +34,6 @@ pub fn shared_cluster() -> &'static Cluster {
 
 /// Runs a test of a harness that reuses its threads, and returns the test's cluster to the pool.
 pub fn returning_afterwards<T>(test: impl FnOnce() -> T) -> T {
-    crate::defaults::unpin();
     let result = test();
     LOAN.take();
     result
