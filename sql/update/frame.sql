@@ -39,19 +39,7 @@ BEGIN
 END
 $library$;
 
-DO $router$
-BEGIN
-    -- Without that extension, any role that may create a schema could have a view of this name.
-    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'queen_shards') THEN
-        IF EXISTS (SELECT FROM queen_shards.setup WHERE this IS NULL) THEN
-            RAISE EXCEPTION 'this database is a router, and an update would replace the functions that call the shards'
-                  USING ERRCODE = 'object_not_in_prerequisite_state',
-                        HINT = 'Update the shards, then create a new router. A router stores no messages.';
-        END IF;
-    END IF;
-END
-$router$;
-
+@REFUSE_ROUTER@
 DO $update$
 DECLARE
     from_release    text;

@@ -3,16 +3,15 @@
 //! PostgreSQL reads scripts and the bodies of functions with the session's setting. So a backslash may only stand in
 //! `E'…'`, which always means the same.
 
-use crate::{install, schema};
+use crate::schema;
 use eyre::{Result, ensure};
 use std::fs;
 use std::path::Path;
 
 /// Fails if the install scripts, the steps of the update or the sidecar's queries have such a literal.
 pub fn check(root: &Path) -> Result<()> {
-    let mut scripts =
-        vec![("sql/".to_owned(), schema::assemble(root)?), ("shards/".to_owned(), install::shards_script(root)?)];
-    for folder in ["sql/update", "sidecar/sql"] {
+    let mut scripts = vec![("sql/".to_owned(), schema::assemble(root)?)];
+    for folder in ["sql/update", "shards", "sidecar/sql"] {
         for entry in fs::read_dir(root.join(folder))? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "sql") {

@@ -1,9 +1,9 @@
 //! Installs the extension into a PostgreSQL.
 
-use crate::declarations::{inheritance, router};
+use crate::declarations::inheritance;
 use crate::reference::Catalog;
 use crate::released::{self, Release};
-use crate::{NAME, VERSION, build, postgres::Postgres, schema, update};
+use crate::{NAME, VERSION, build, postgres::Postgres, schema, shards, update};
 use eyre::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,42 +33,20 @@ pub fn run(root: &Path, postgres: &Postgres, profile: &str) -> Result<()> {
 /// Returns the files of PostgreSQL's `extension` folder for `queen` and `queen_shards`: the control files, the install
 /// scripts of all versions, and a script that leads from each release to this version.
 pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
-    let queen = (NAME, "queen.control", schema::assemble(root)?);
-    let shards = ("queen_shards", "shards/queen_shards.control", shards_script(root)?);
+    let current = Release { version: VERSION.to_owned(), script: schema::assemble(root)? };
+    let mut releases = released::of(root, NAME)?;
+    releases.retain(|release| release.version != VERSION);
     let heirs = inheritance::rows(root, &Catalog::read(&root.join("sql"))?)?;
-    let updates = root.join("sql/update");
-    let mut files = Vec::new();
-    for (name, control, script) in [queen, shards] {
-        let current = Release { version: VERSION.to_owned(), script };
-        let mut releases = released::of(root, name)?;
-        releases.retain(|release| release.version != VERSION);
-        let from_any = match name {
-            NAME => Some(update::of_queen(&updates, &releases, &current)?.replace("@HEIRS@", &heirs)),
-            _ => None,
-        };
-        for release in &releases {
-            let update = match &from_any {
-                Some(script) => script.replace("@FROM@", &release.version),
-                None => update::of_shards(&updates, release, &current)?,
-            };
-            files.push((format!("{name}--{}--{VERSION}.sql", release.version), update));
-        }
-        files.extend(releases.into_iter().chain([current]).map(|r| (format!("{name}--{}.sql", r.version), r.script)));
-        files.push((
-            format!("{name}.control"),
-            fs::read_to_string(root.join(control))?.replace("@CARGO_VERSION@", VERSION),
-        ));
-    }
-    Ok(files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect())
-}
+    let from_any = update::script(&root.join("sql/update"), &releases, &current)?.replace("@HEIRS@", &heirs);
+    let control = fs::read_to_string(root.join("queen.control"))?.replace("@CARGO_VERSION@", VERSION);
 
-/// Returns the install script of `queen_shards`: the scripts in `shards/`, in the order of their names.
-pub fn shards_script(root: &Path) -> Result<String> {
-    let mut files = fs::read_dir(root.join("shards"))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "sql"));
-    files.sort();
-    let script = files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?.join("\n");
-    Ok(script.replace("@RULES@", &router::rules(&Catalog::read(&root.join("sql"))?)?))
+    let mut files = shards::extension_files(root)?;
+    for Release { version, .. } in &releases {
+        files.push((format!("{NAME}--{version}--{VERSION}.sql"), from_any.replace("@FROM@", version)));
+    }
+    files.extend(releases.into_iter().chain([current]).map(|r| (format!("{NAME}--{}.sql", r.version), r.script)));
+    files.push((format!("{NAME}.control"), control));
+    Ok(files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect())
 }
 
 /// Writes a new file, and renames it over the old one. So a running PostgreSQL keeps the library that it has loaded,
@@ -85,4 +63,9 @@ fn replace_file(folder: &Path, name: &str, bytes: &[u8]) -> Result<()> {
                 path.display()
             )
         })
+}
+
+/// Returns the install script of `queen_shards`.
+pub fn shards_script(root: &Path) -> Result<String> {
+    Ok(fs::read_to_string(root.join("shards/install.sql"))?)
 }

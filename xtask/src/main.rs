@@ -31,6 +31,7 @@ mod release;
 mod released;
 mod rust_paths;
 mod schema;
+mod shards;
 mod sql_files;
 mod update;
 

@@ -3,11 +3,13 @@
 use crate::fields::{Fields, comments_above, one_line};
 use crate::reference::Catalog;
 use crate::sql_files::read_folder;
+use crate::update::statement::{Statement, split};
 use crate::{NAME, VERSION, released};
 use eyre::{Context, OptionExt, Result, ensure};
 use std::path::Path;
 
 const VIEWS: &str = "sql/views";
+const SOURCES: &[&str] = &["CREATE FUNCTION", "CREATE PROCEDURE", "CREATE VIEW"];
 
 /// Sorts by version first, because an heir passes its rights on to the heirs of later versions.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +24,10 @@ struct Inheritance {
 pub fn rows(root: &Path, catalog: &Catalog) -> Result<String> {
     let releases = released::of(root, NAME)?;
     let versions: Vec<&str> = releases.iter().map(|release| release.version.as_str()).chain([VERSION]).collect();
-    let names: Vec<&str> = catalog.names().collect();
+    // A database keeps the grants of an object that only an earlier release has, until it is updated.
+    let released: Vec<Statement> = releases.iter().flat_map(|release| split(&release.script)).collect();
+    let earlier = released.iter().filter_map(|statement| statement.name_after(SOURCES)?.strip_prefix("queen."));
+    let names: Vec<&str> = catalog.names().chain(earlier).collect();
     let mut all = Vec::new();
     for function in catalog.functions() {
         let found = parse(&function.name, &function.header.fields, &versions, &names);
@@ -47,7 +52,7 @@ fn parse(heir: &str, fields: &Fields, versions: &[&str], names: &[&str]) -> Resu
         let since =
             since.ok_or_eyre(format!("`Inherits:` names {version}, which is neither a release nor {VERSION}"))?;
         for source in sources.split(',').map(str::trim) {
-            ensure!(names.contains(&source), "`Inherits:` names {source}, which is no function and no public view");
+            ensure!(names.contains(&source), "`Inherits:` names {source}, which is no function or view of any version");
             found.push(Inheritance { since, heir: heir.to_owned(), source: source.to_owned() });
         }
     }

@@ -3,7 +3,6 @@
 
 mod function;
 pub mod inheritance;
-pub mod router;
 pub mod table;
 
 use crate::reference::{Catalog, read};
@@ -16,7 +15,6 @@ pub fn check(root: &Path, catalog: &Catalog) -> Result<()> {
     for declared in catalog.functions() {
         function::check(declared, &exports).wrap_err_with(|| declared.file.clone())?;
     }
-    router::rules(catalog)?;
     inheritance::rows(root, catalog)?;
     Ok(())
 }

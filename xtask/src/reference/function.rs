@@ -64,7 +64,7 @@ impl Function {
         !self.roles.is_empty()
     }
 
-    pub fn argument_names(&self) -> Vec<&str> {
+    fn argument_names(&self) -> Vec<&str> {
         let names = self.inputs.iter().filter_map(|input| input.trim_start_matches("INOUT ").split(' ').next());
         names.map(|name| name.trim_matches('"')).collect()
     }

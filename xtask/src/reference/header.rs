@@ -17,13 +17,13 @@
 //!
 //! The reference needs only the summary and an example. The tests of the layer `docs` run the examples in the order of
 //! their chapter. `markdown.rs` says which words become code and links. `docs/internals/declarations.md` describes the fields
-//! `Read-only`, `Router`, `Inherits` and `Test`, which come last.
+//! `Read-only`, `Inherits` and `Test`, which come last.
 
 use crate::fields::{Fields, comment_text};
 use eyre::{Result, ensure};
 
-const TITLES: [&str; 10] =
-    ["Arguments", "Result", "Errors", "Example", "Tables", "Locks", "Read-only", "Router", "Inherits", "Test"];
+const TITLES: [&str; 9] =
+    ["Arguments", "Result", "Errors", "Example", "Tables", "Locks", "Read-only", "Inherits", "Test"];
 
 pub struct Header {
     pub summary: String,

@@ -45,7 +45,7 @@ impl QueueOptions {
       "Options": {{
         "$comment": "`make fmt` generates this schema and EffectiveOptions from crates/queen-core/src/options/table.rs.",
         "type": "object",
-        "description": "Options of a queue. Absent ones keep their value, and null sets the default. Unknown names are ignored. A number may be sent as a string. These are the original defaults, some of which queen.use_defaults replaces for new queues.",
+        "description": "Options of a queue. Absent ones keep their value, and null sets the default. Unknown names are ignored. A number may be sent as a string. A queue that HTTP creates has Queen MQ's defaults, unless the database has called queen.use_defaults().",
         "properties": {{
 {sent}
         }}
@@ -90,12 +90,22 @@ fn sent_schema(option: &Value) -> Value {
         words.push(Value::Null);
     }
     let mut description = text(&option["description"]).trim_end_matches('.').to_owned();
-    if let Some(other) = option["otherDefault"].as_str() {
-        description += &format!(". Other default: {other}");
+    if is_from_name(option) {
+        description += ". The default is a part of the queue's name";
+    }
+    match (queen_mq_default(option), option["otherDefault"].as_str()) {
+        (Some(queen_mq), _) => description += &format!(". If HTTP creates the queue: {queen_mq}"),
+        (None, Some(other)) => description += &format!(". Other default: {other}"),
+        (None, None) => {}
     }
     schema["description"] = plain_text(&description).into();
     // Generated clients would send a `default` for each absent option, and so reset it.
-    schema["x-default"] = option["default"].clone();
+    if !is_from_name(option) {
+        schema["x-default"] = default(option).clone();
+    }
+    if option.get("recommended").is_some() {
+        schema["x-queen-mq-default"] = option["default"].clone();
+    }
     schema["x-section"] = option["section"].clone();
     if option["withoutEffect"] == true {
         schema["x-without-effect"] = true.into();
@@ -117,11 +127,31 @@ fn stored_schema(schema: &Value) -> Value {
     stored
 }
 
+/// Returns the default of a queue that SQL, a library or the console creates.
+fn default(option: &Value) -> &Value {
+    option.get("recommended").unwrap_or(&option["default"])
+}
+
+/// Returns whether the recommended value is only that of an example, because it follows from the queue's name.
+fn is_from_name(option: &Value) -> bool {
+    option.get("recommended").is_some() && BESIDE_OPTIONS.contains(&text(&option["name"]))
+}
+
+/// Describes the default of Queen MQ's preset as Markdown, if it is not the recommended one.
+fn queen_mq_default(option: &Value) -> Option<String> {
+    let differs = *option.get("recommended")? != option["default"];
+    match option["otherDefault"].as_str() {
+        Some(other) => Some(format!("{}, or {other}", shown(&option["default"]))),
+        None => differs.then(|| shown(&option["default"])),
+    }
+}
+
 fn row(option: &Value) -> Vec<String> {
-    let default = match (option.get("recommended"), option["otherDefault"].as_str()) {
-        (Some(recommended), _) => format!("{} †", shown(recommended)),
-        (None, Some(other)) => format!("{}; {other}", shown(&option["default"])),
-        (None, None) => shown(&option["default"]),
+    let default = shown(default(option));
+    let default = match (queen_mq_default(option), option["otherDefault"].as_str()) {
+        (Some(queen_mq), _) => format!("{default} (HTTP: {queen_mq})"),
+        (None, Some(other)) => format!("{default}; {other}"),
+        (None, None) => default,
     };
     let meaning = text(&option["description"]).trim_end_matches('.').replace(concat!("](options.md", "#"), "](#");
     vec![format!("`{}`", text(&option["name"])), default, values(&option["schema"]), meaning]
@@ -171,7 +201,17 @@ fn text(value: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::plain_text;
+    use super::*;
+
+    #[test]
+    fn the_recommended_value_is_the_default_and_queen_mqs_is_that_of_http() {
+        let option = json!({"name": "retryLimit", "description": "Retries.", "schema": {"type": "integer"},
+                            "default": 3, "recommended": 12});
+        assert_eq!(row(&option)[1], "12 (HTTP: 3)");
+        let schema = sent_schema(&option);
+        assert_eq!((&schema["x-default"], &schema["x-queen-mq-default"]), (&json!(12), &json!(3)));
+        assert_eq!(schema["description"], "Retries. If HTTP creates the queue: 3");
+    }
 
     #[test]
     fn plain_text_keeps_the_words_of_links_and_other_brackets() {

@@ -4,7 +4,7 @@ pub mod statement;
 mod step;
 
 use crate::released::Release;
-use eyre::{Context, Result, ensure};
+use eyre::{Context, Result};
 use statement::{Statement, split};
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ const INSTALL_ONLY: [&str; 6] =
     ["DO $guard$", "DO $roles$", "DO $actor$", "DO $publication$", "DO $backup$", "DO $installed$"];
 
 /// Returns the script that leads from each of the releases of `queen` to `current`. `folder` is `sql/update/`.
-pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Result<String> {
+pub fn script(folder: &Path, releases: &[Release], current: &Release) -> Result<String> {
     let versions: Vec<(&str, Vec<Statement>)> =
         releases.iter().chain([current]).map(|release| (release.version.as_str(), split(&release.script))).collect();
     let (mut catalogs, mut steps) = (Vec::new(), String::new());
@@ -34,9 +34,8 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
     let again = |statements: Vec<&Statement>| -> String {
         joined(&statements.iter().map(|s| s.replacing().unwrap_or(s.text.clone())).collect::<Vec<_>>())
     };
-    Ok(read(&folder.join("frame.sql"))?
+    Ok(with_checks(folder, &read(&folder.join("frame.sql"))?)?
         .replace("@VERSION@", &current.version)
-        .replace("@OWNERS@", &read(&folder.join("owners.sql"))?)
         .replace("@CATALOGS@", &catalogs.join(",\n            "))
         .replace("@STEPS@", &steps)
         .replace("@INHERITED_RIGHTS@", &read(&folder.join("inherited_rights.sql"))?)
@@ -45,35 +44,11 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
         .replace("@MEMBERS@", read(&folder.join("members.sql"))?.trim_end()))
 }
 
-/// Returns the script that leads from a release of `queen_shards` to `current`: the statements that have changed.
-pub fn of_shards(folder: &Path, release: &Release, current: &Release) -> Result<String> {
-    let (old, new) = (split(&release.script), split(&current.script));
-    // Views are replaced in place. PostgreSQL refuses this if their columns do not fit.
-    let mut without_views = split(&release.script);
-    let is_removed = |name: &str| new.iter().all(|s| s.name_after(step::ROUTINE) != Some(name));
-    without_views
-        .retain(|s| s.name_after(step::VIEW).is_none() && !s.name_after(step::ROUTINE).is_some_and(is_removed));
-    let step = step::between(&without_views, &new, "");
-    let is_changed = |s: &&Statement| old.iter().all(|before| before.words != s.words);
-    ensure!(
-        step.is_empty() && !new.iter().filter(is_changed).any(step::covers),
-        "the update of queen_shards can only replace and add functions and views, but since {} a table or a signature \
-         has changed, too: extend xtask/src/update/",
-        release.version
-    );
-    let removed = old.iter().filter_map(|s| s.name_after(step::ROUTINE)).filter(|name| is_removed(name));
-    let refuse_router = "DO $$ BEGIN IF EXISTS (SELECT FROM queen_shards.setup WHERE this IS NULL) THEN \
-        RAISE EXCEPTION 'this database is a router, whose functions would not fit after an update' \
-        USING ERRCODE = '55000', HINT = 'Update the shards, then create a new router.'; END IF; END $$";
-    let mut changed = vec![refuse_router.to_owned()];
-    changed.extend(removed.map(|name| format!("DROP ROUTINE {name}")));
-    changed.extend(new.iter().filter(is_changed).map(|s| s.replacing().unwrap_or(s.text.clone())));
-    Ok(format!(
-        "\\echo Use \"ALTER EXTENSION queen_shards UPDATE\" to load this file. \\quit\n\
-         SET LOCAL search_path = pg_catalog, pg_temp;\n{}{}",
-        read(&folder.join("owners.sql"))?,
-        joined(&changed)
-    ))
+/// Fills in the checks with which the updates of `queen` and `queen_shards` begin. `folder` is `sql/update/`.
+pub fn with_checks(folder: &Path, script: &str) -> Result<String> {
+    Ok(script
+        .replace("@OWNERS@", &read(&folder.join("owners.sql"))?)
+        .replace("@REFUSE_ROUTER@", &read(&folder.join("refuse_router.sql"))?))
 }
 
 fn routines(script: &[Statement]) -> String {
