@@ -141,10 +141,6 @@ pub(super) fn list(filter: &FilterArguments<'_>, page: &PageArguments<'_>, parti
     })
 }
 
-pub fn dlq_list(call: &Call, (filter, page): (FilterArguments<'_>, PageArguments<'_>)) -> Result<Datum> {
-    return_rows(call, &list(&filter, &page, None)?, redaction(page.redacted), Payloads::unlimited(None))
-}
-
 arguments! {
     pub struct KeyArguments<'a> {
         partition: Option<&'a str>,

@@ -1,4 +1,4 @@
--- Returns the same as queen.dlq_list, as one JSON text.
+-- Returns the same as queen.dlq_list_v2 without a partition, as one JSON text.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -17,10 +17,10 @@
 --                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. blocksKey tells whether it blocks its key. A page has at most 16 MiB.
--- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Errors: The same as in queen.dlq_list_v2; 22023 (negative payload_chars).
 -- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
--- Tables: The same as in queen.dlq_list.
--- Locks: The same as in queen.dlq_list.
+-- Tables: The same as in queen.dlq_list_v2.
+-- Locks: The same as in queen.dlq_list_v2.
 -- Read-only: yes
 CREATE FUNCTION queen.dlq_list_json(
     queue text DEFAULT NULL,

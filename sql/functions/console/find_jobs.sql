@@ -4,13 +4,13 @@
 --   search    A whole message id or timer key, or a part of the other texts, in which upper and lower case are the same.
 --   redacted  If true, take job types from payloads as queen.messages redacts them.
 -- Result: {"scheduled", "retrying", "schedules", "failures"}, each with at most 5 entries.
---         - scheduled, retrying: as queen.job_json writes them. Only the 1000 retries that are due first are searched.
+--         - scheduled, retrying: jobs as in queen.job. Only the 1000 retries that are due first are searched.
 --         - schedules: {"queue", "name"}.
 --         - failures: {"queue", "group", "fingerprint", "jobType", "error", "count"}. Only the newest error of the first 200
---           rows of queen.dlq_failures is searched.
+--           rows of queen.dlq_failures_v2 is searched.
 -- Errors: None.
 -- Example: SELECT queen.find_jobs('timeout');
--- Tables: Those of jobs and dlq_failures.
+-- Tables: Those of list_jobs and dlq_failures_v2.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
@@ -39,7 +39,8 @@ BEGIN
                  UNION
                 SELECT t.queue, t.timer_key FROM queen.timer t WHERE t.message_id = id AND t.tenant IS NOT DISTINCT FROM me)
             SELECT coalesce(json_agg(j.job), '[]')
-              FROM (SELECT queen.job_json(j) AS job FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
+              FROM (SELECT queen.job_with_reason(j) AS job
+                      FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
                      ORDER BY j.due_at LIMIT 5) j),
         'retrying', (
             SELECT coalesce(json_agg(queen.job_with_reason(j)), '[]')
@@ -53,7 +54,7 @@ BEGIN
             SELECT coalesce(json_agg(f), '[]')
               FROM (SELECT f.queue, f.consumer_group AS "group", f.fingerprint, f.job AS "jobType", f.error,
                            f.pending + f.approved AS count
-                      FROM queen.dlq_failures(max_rows => 200) f
+                      FROM queen.dlq_failures_v2(max_rows => 200) f
                      WHERE strpos(lower(concat_ws(chr(10), f.job, f.error)), needle) > 0 LIMIT 5) f));
 END
 $$;

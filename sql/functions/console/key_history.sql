@@ -17,7 +17,7 @@
 --           offset is null if the failed message has another key, or if its dead letter is gone and it is not on this page.
 -- Errors: 22023 (max_rows is not between 0 and 200); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.key_history('orders', 'Default', max_rows => 5);
--- Tables: Those of message_life and jobs; queen.event_type (read).
+-- Tables: Those of message_life and list_jobs; queen.event_type (read).
 -- Locks: None.
 -- Read-only: yes
 -- Inherits: message_life since 0.5.0

@@ -24,7 +24,7 @@
 --                 steps, also for action.
 --   action        Return only entries with this action.
 -- Result: One row for each entry.
--- Errors: 22023 (max_rows is negative); 0A000 (through a router: after_seq or before_seq without queue, plan_id or dlq_id).
+-- Errors: 22023 (max_rows is negative).
 -- Example: SELECT at, actor, action, detail FROM queen.dlq_events('orders', newest_first => true, records => false);
 -- Tables: queen.dlq_event, queen.setup_event (read).
 -- Locks: None.

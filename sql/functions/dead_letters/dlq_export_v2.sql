@@ -1,5 +1,4 @@
 -- Exports the dead letters that match a filter as JSON Lines, newest failure first.
--- On a router, use queen.dlq_export.
 --
 -- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
 -- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
@@ -28,10 +27,10 @@
 -- Errors: Those of queen.dlq_list_v2; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
 --         reads the payload, and is neither true nor false).
 -- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_export.
+-- Tables: Those of queen.dlq_list_v2; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Inherits: dlq_export since 0.6.0
+-- Inherits: dlq_export since 0.9.0
 CREATE FUNCTION queen.dlq_export_v2(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -52,7 +51,6 @@ CREATE FUNCTION queen.dlq_export_v2(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
--- dlq_export has the same body. It cannot call this function, because logins with single grants may lack the right.
 DECLARE
     page_bytes constant int := 2097152;
     path     constant jsonpath := queen.payload_filter(payload);

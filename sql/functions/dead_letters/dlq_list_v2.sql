@@ -1,5 +1,4 @@
 -- Lists the dead letters that match a filter, newest failure first, page by page.
--- On a router, use queen.dlq_list.
 --
 -- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
 -- letters.
@@ -22,10 +21,10 @@
 --         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_list.
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Inherits: dlq_list since 0.6.0
+-- Inherits: dlq_list since 0.9.0
 CREATE FUNCTION queen.dlq_list_v2(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -1,7 +1,9 @@
 -- Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
--- A running job names its worker. On a router, the filter must name a queue.
+-- A running job names its worker.
 --
 -- A stored message is one job for each group that has not settled it, or one without a group if none reads its partition.
+-- A job is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered partition,
+-- that is only the first message. Running jobs are sorted by runningSince, retrying and scheduled ones by dueAt.
 -- A job whose pop is not committed has its previous state. A page can be short or empty although next is set.
 --
 -- Arguments:
@@ -18,18 +20,20 @@
 --   max_ms    Stop searching after this many milliseconds. Finding the first page of running or retrying jobs does not count.
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
---         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,
---           while it runs, of its progress. A retrying job has "waitReason" if a consumer has given it back with a text,
---           but without a failure.
+--         - jobs: each has "state", "queue", "group", "partition", "partitionId", "offset", "messageId", "transactionId",
+--           "timerKey", "jobType", "attempt", "error", "traceback", "failedAt", "dueAt", "runningSince", "leaseExpiresAt",
+--           "worker" and "ordered", and the first 500 characters of its payload (arguments) and, while it runs, of its
+--           progress. A retrying job has "waitReason" if a consumer has given it back with a text, but without a failure.
+--           Until the job fails, that is also its error. A restore loses error, traceback and failedAt.
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
 --         segment); QN012 (unknown segment format).
 -- Example: SELECT queen.list_jobs('{"queue": "emails", "text": "ada@example.com"}');
--- Tables: Those of jobs.
+-- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Inherits: jobs since 0.3.0
+-- Inherits: jobs since 0.9.0
 CREATE FUNCTION queen.list_jobs(
     filter jsonb,
     after text DEFAULT NULL,

@@ -1,7 +1,7 @@
 -- Returns current problems (failing jobs, dead letters, groups that are paused or behind), and how far each group is.
 --
 -- Problems are sorted by severity (critical, warning, info), and then by harm: the number of messages that would be affected
--- in an hour, if the problem grew as it has. harm is null for the first four kinds, which are critical and come first, and
+-- in an hour, if the problem grew as it has. harm is null for the first three kinds, which are critical and come first, and
 -- 0 if no work is held up. The severity is warning unless the list names another; info needs no action.
 -- queen.problems returns the same as rows.
 --
@@ -10,7 +10,6 @@
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
 --   is a template.
 -- - invalid_keys: the encryption keys cannot be used, or messages wait for one that is missing; text has the cause.
--- - shard_unreachable: a router cannot reach the shard with the number `shard`; the rest of the result leaves it out.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
@@ -50,10 +49,9 @@
 -- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
 -- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
 --   expiresAt.
--- - redelivered (critical): messages that were delivered 5 times without an answer. Before the defaults 0.7, the status
---   retry in an ordered partition counts too. Also partitionId, offset and deliveries of the worst one;
---   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
---   retries or partitions.
+-- - redelivered (critical): messages that were delivered 5 times without an answer. Also partitionId, offset and
+--   deliveries of the worst one; text has the remedy. Only the 50 groups that are furthest behind are searched, and in
+--   each the first 200 leases, retries or partitions.
 -- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the
 --   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
@@ -69,7 +67,7 @@
 -- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
 -- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
 -- - similar_names: queues, or groups of one queue, whose names differ only in spaces, invisible characters or Unicode
---   form. queue and group name an unusual one. A router compares only names on the same shard.
+--   form. queue and group name an unusual one.
 -- - added_column: a column that an administrator has added to a table of queen; text has the remedy.
 --
 -- Arguments:
@@ -94,7 +92,7 @@
 --         - more: the number of groups that are not in the list.
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
--- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
+-- Tables: Those of depths and dlq_failures_v2; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
 --         queen.failed_attempt, queen.discard_request, and those of the views schedules, flows and workers (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
@@ -127,7 +125,7 @@ BEGIN
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
                coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
                d.reason, coalesce(d.workers, 0) AS workers, d.failing, d.failing_since,
-               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.only_warns, d.worst_late_pid,
+               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.worst_late_pid,
                d.blocked_keys, d.blocked_waiting, d.blocked_since, d.worst_blocked_pid,
                s.paused_at, s.pause_reason, s.gid, s.registered,
                CASE WHEN s.options IS NULL THEN q.options
@@ -142,11 +140,11 @@ BEGIN
     late AS (
         SELECT g.*, g.due * (1 + 3600 / greatest(g.overdue, 600)) AS harm,
                CASE WHEN g.reason = 'rate_limit' THEN 'info'
-                    WHEN g.only_warns THEN 'warning'
+                    WHEN g.few_keys_late THEN 'warning'
                     WHEN g.reason = 'no_worker' OR g.gid IS NOT NULL AND (g.due >= 1000 OR g.overdue > 3600) THEN 'critical'
                     ELSE 'warning' END AS severity
           FROM place g WHERE g.paused_at IS NULL AND g.overdue > CASE g.reason WHEN 'no_worker' THEN 60 ELSE 300 END),
-    failure AS MATERIALIZED (SELECT ARRAY(SELECT f FROM queen.dlq_failures(max_rows => 50) f) AS list),
+    failure AS MATERIALIZED (SELECT ARRAY(SELECT f FROM queen.dlq_failures_v2(max_rows => 50) f) AS list),
     -- A group keeps the messages that it has not settled, also before retention has found them old.
     longest AS (
         SELECT d.queue, d.messages, nullif(array_to_string(ARRAY(

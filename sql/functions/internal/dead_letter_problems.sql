@@ -3,7 +3,7 @@
 -- Arguments:
 --   me        The current tenant.
 --   now       The time of the call.
---   failures  Rows of queen.dlq_failures.
+--   failures  Rows of queen.dlq_failures_v2.
 -- Example: SELECT * FROM queen.dead_letter_problems(queen.current_tenant(), CURRENT_TIMESTAMP, '{}');
 -- Read-only: yes
 CREATE FUNCTION queen.dead_letter_problems(me uuid, now timestamptz, failures queen.dlq_failure[])

@@ -5,7 +5,7 @@
 --   job     The job type, or NULL for any.
 --   error   A part of the error text, in any case, or NULL for any.
 --   path    A path whose first result in the payload is neither missing nor false nor null, or NULL for any payload.
--- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list() d;
+-- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list_v2() d;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes

@@ -1,4 +1,4 @@
--- Part of dlq_export: records in the audit log that a person reads dead letters which viewers see redacted.
+-- Part of dlq_export_v2: records in the audit log that a person reads dead letters which viewers see redacted.
 --
 -- Arguments:
 --   ids  Ids of the dead letters. Each of their queues gets one event.

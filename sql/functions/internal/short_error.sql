@@ -1,4 +1,4 @@
--- Part of dlq_failures and status: cuts an error so that its cause stays.
+-- Part of dlq_failures_v2 and status: cuts an error so that its cause stays.
 --
 -- Arguments:
 --   error      A stored error. Its cause is in a line that begins with "caused by: ".

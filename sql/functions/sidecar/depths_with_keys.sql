@@ -3,7 +3,7 @@
 -- Result: The columns of depths, and these, which are NULL without a group:
 --         - late_keys: the partitions that are not blocked, and whose first unsettled message has waited for over 5 minutes.
 --         - unserved_keys: those of them that a consumer could have taken for 5 minutes.
---         - few_keys_late: whether only a few keys are late, while others flow. only_warns: and the defaults make that a warning.
+--         - few_keys_late: whether only a few keys are late, while others flow.
 --         - blocked_keys, blocked_waiting, blocked_since: as in the view blocked_groups.
 --         - worst_late_pid, worst_blocked_pid: internal id of the partition in which the most messages wait.
 -- Example: SELECT queue, consumer_group, late_keys FROM queen.depths_with_keys();
@@ -17,7 +17,7 @@ CREATE FUNCTION queen.depths_with_keys()
                    active_leases bigint, leased_partitions bigint, settled bigint, partitions_pending bigint,
                    partitions_with_messages bigint, due bigint, due_since timestamptz, reason text, workers int, failing bigint,
                    failing_since timestamptz, retries bigint, late_keys bigint, unserved_keys bigint, few_keys_late boolean,
-                   only_warns boolean, worst_late_pid bigint, blocked_keys bigint, blocked_waiting bigint,
+                   worst_late_pid bigint, blocked_keys bigint, blocked_waiting bigint,
                    blocked_since timestamptz, worst_blocked_pid bigint)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths_with_keys';
