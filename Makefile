@@ -3,7 +3,7 @@
 # Selects the PostgreSQL. Without it, make chooses one, and says which.
 SAY_WHICH := $(if $(PG_CONFIG),,--say-which)
 override PG_CONFIG := $(shell scripts/pg-config.sh "$(PG_CONFIG)")
-# The build profile of `up`, `demo` and `shards`. Use `release` for measurements.
+# The build profile of `up` and `demo`. Use `release` for measurements.
 PROFILE = quick
 BIOME_VERSION = 2.6.11
 PYTHON_LOCK = clients/python/tests/constraints.txt
@@ -19,7 +19,7 @@ CARGO ?= cargo
 WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$PG_CONFIG
 
 .DEFAULT_GOAL := help
-.PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest t python-lock test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
+.PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest t python-lock test-long test-assert test-versions test-sdk up down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
 .PHONY: platform check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
 
@@ -98,10 +98,6 @@ test-sdk: install ## run the tests of the published SDKs against the sidecar; ne
 
 up: prerequisites ## start PostgreSQL and then the sidecar in the background, and print their URLs
 	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/up.sh
-
-shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/guides/shards.md
-	@scripts/prerequisites.sh plproxy
-	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/shards.sh
 
 down: ## stop them, and keep the data
 	scripts/down.sh
@@ -235,7 +231,7 @@ prerequisites: platform
 	@scripts/prerequisites.sh
 
 test-prerequisites: platform
-	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev valgrind
+	@scripts/prerequisites.sh python chromium node pgbouncer promtool nginx dpkg-dev valgrind
 	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages generator-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites

@@ -2,7 +2,7 @@
 # Measures the figures of docs/reference/benchmarks.md with the installed queen, in about an hour on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
 #   all.sh [PART...]             runs these parts, or all: queues rivals waits events libraries replay sql many-clients http
-#                                libraries-under-stress celery once databases router many-keys blocked-keys
+#                                libraries-under-stress celery once databases many-keys blocked-keys
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
 # The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to `many-clients`,
@@ -12,7 +12,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 cargo=${CARGO:-cargo}
 all_parts=(queues rivals waits events libraries replay sql many-clients http libraries-under-stress celery
-    once databases router many-keys blocked-keys)
+    once databases many-keys blocked-keys)
 
 prepare() {
     case $1 in
@@ -24,7 +24,6 @@ prepare() {
     libraries*) benches/jobs/run.sh --rounds 0 ;;
     many-clients | replay | once | databases) make python-packages ;;
     *-keys) make python-packages && "$cargo" build --release --locked -p queen-sidecar ;;
-    router) scripts/prerequisites.sh plproxy ;;
     http)
         scripts/pgmq.sh && "$cargo" build --release --locked -p queen-benches --bin http-load &&
             "$cargo" build --release --locked -p queen-sidecar
@@ -57,7 +56,6 @@ measure() {
         ;;
     http) benches/http/run.sh "$@" ;;
     once | databases) target/python/bin/python "benches/$part.py" "$@" ;;
-    router) benches/router.sh "$@" ;;
     many-keys) benches/keys/run.sh many_keys --events 1 --readers 1 "$@" ;;
     blocked-keys) benches/keys/run.sh blocked_keys "$@" ;;
     libraries-under-stress)
@@ -76,7 +74,6 @@ check() {
     celery | databases) measure "$1" --rounds 1 ;;
     queues) measure queues --rounds 1 --seconds 0.3 --queues 10 ;;
     replay) measure replay --rounds 1 --dead-letters 500 ;;
-    router) measure router 1 ;;
     *-keys) measure "$1" --keys 2000 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
     many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8|duplicate' ;;

@@ -64,7 +64,7 @@ class Layout:
         self.postmaster = int(Path(folder, "data/postmaster.pid").read_text().split()[0])
         server = f"host={folder} port={PORT}"
         with psycopg.connect(f"{server} user=postgres dbname=template1", autocommit=True) as superuser:
-            superuser.execute("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')")
+            superuser.execute("CREATE EXTENSION queen")
             superuser.execute("CREATE ROLE shop LOGIN IN ROLE queen_admin")
             superuser.execute("CREATE TABLE booking (number int); GRANT INSERT ON booking TO shop")
             for number in range(databases):

@@ -130,7 +130,7 @@ def start_server(cleanup: ExitStack) -> tuple[str, int]:
     cluster_sh(f'new_cluster "$1" unused; start_cluster "$1" listen_addresses= port={PORT} max_connections=200', folder)
     server = f"host={folder} port={PORT}"
     with psycopg.connect(f"{server} user=postgres dbname=template1", autocommit=True) as superuser:
-        superuser.execute("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')")
+        superuser.execute("CREATE EXTENSION queen")
         superuser.execute("CREATE ROLE shop LOGIN IN ROLE queen_producer, queen_consumer")
         superuser.execute("CREATE TABLE booking (service text, number int); GRANT ALL ON booking TO shop")
         for handler in Handler:

@@ -15,7 +15,7 @@ trap clean_up EXIT
 new_cluster "$folder" unused
 start_cluster "$folder" listen_addresses= port=6432 queen.low_disk_percent=0
 psql=("$bin/psql" -Xq -h "$folder" -p 6432 -U postgres -d postgres -v ON_ERROR_STOP=1)
-"${psql[@]}" -c 'CREATE EXTENSION queen' -c "SELECT queen.use_defaults('0.7')" -f "$root/demo/shop.sql" >/dev/null
+"${psql[@]}" -c 'CREATE EXTENSION queen' -f "$root/demo/shop.sql" >/dev/null
 "${psql[@]}" <<<'SELECT shop_traffic() \watch 1' >/dev/null &
 traffic=$!
 

@@ -27,7 +27,6 @@ say "$(sql -At -c "SELECT 'queen in PostgreSQL ' || current_setting('server_vers
 heading "A shop with a queue for its orders"
 run <<'SQL'
 CREATE EXTENSION queen;
-SELECT count(*) > 0 AS has_recommended_defaults FROM queen.use_defaults('0.7');
 CREATE TABLE shop_order (id int PRIMARY KEY, customer text, cents int);
 CREATE TABLE invoice (order_id int PRIMARY KEY, cents int);
 -- By default, retries take an hour.

@@ -174,24 +174,6 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}The sidecar {{ $labels.instance }} cannot use its database"
           description: "Clients of this sidecar cannot push or pop. Its log and GET /health say why. One possible reason is a standby after a failover."
 
-      - alert: QueenShardDown
-        expr: queen_shard_up == 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ with $labels.database }}{{ . }}: {{ end }}The router of {{ $labels.instance }} cannot reach shard {{ $labels.shard }}"
-          description: "Calls for its queues fail, and their alerts cannot fire. SELECT * FROM queen.shards shows its address."
-
-      - alert: QueenDefaultsDiffer
-        expr: min by (job, database) (queen_defaults_version) < on (job) group_left () max by (job) (queen_defaults_version)
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ with $labels.database }}{{ . }}: {{ end }}The database has older defaults than others of its scrape job"
-          description: "Its queues retry, block keys and keep messages differently. Compare SELECT queen.defaults() in each database, and call queen.use_defaults here. Existing queues keep their options, and queen.checkup() lists the harmful ones. If the databases serve different programs, give each a scrape job of its own instead."
-
       - alert: QueenKeysInvalid
         expr: queen_keys_invalid == 1
         for: 1m

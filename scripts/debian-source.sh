@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# download_source FOLDER PACKAGE [SUITE]
+# download_source FOLDER PACKAGE
 # Downloads the newest available source package. Does not change the package lists of this machine.
 download_source() {
     local folder=$1/apt file version
@@ -7,8 +7,7 @@ download_source() {
     : >"$folder/status"
     for file in /etc/apt/sources.list /etc/apt/sources.list.d/*.{list,sources}; do
         if [ -e "$file" ]; then
-            sed 's/^deb /deb-src /; s/^Types:.*/Types: deb-src/' "$file" |
-                sed "s/bookworm/${3:-bookworm}/g" >"$folder/sources/$(basename "$file")"
+            sed 's/^deb /deb-src /; s/^Types:.*/Types: deb-src/' "$file" >"$folder/sources/$(basename "$file")"
         fi
     done
     local apt=(-o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$folder/sources"

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL, and changes none that runs. Prints nothing if everything exists.
-#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
-#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah] [nspawn] [valgrind]
+#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [promtool] [nginx] [pgq]
+#                    [debootstrap] [dpkg-dev] [arm64] [java] [go] [buildah] [nspawn] [valgrind]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -49,9 +49,6 @@ packages=()
 if ! command -v curl >/dev/null; then packages+=(curl); fi
 case " $* " in
 *" python "*) python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3-venv) ;;
-esac
-case " $* " in
-*" flex "*) { command -v flex && command -v bison; } >/dev/null || packages+=(flex bison) ;;
 esac
 case " $* " in
 *" bzip2 "*) command -v bzip2 >/dev/null || packages+=(bzip2) ;;
@@ -118,17 +115,6 @@ case " $* " in
 *" patroni "*)
     { [ -x /usr/bin/patroni ] && [ -x /usr/bin/etcd ]; } || ! command -v apt-get >/dev/null ||
         packages+=(patroni etcd-server)
-    ;;
-esac
-case " $* " in
-*" plproxy "*)
-    case $pg_config in
-    /usr/lib/postgresql/*/bin/pg_config)
-        major=${pg_config#/usr/lib/postgresql/}
-        [ -e "${pg_config%/bin/pg_config}/lib/plproxy.so" ] || ! command -v apt-get >/dev/null ||
-            packages+=("postgresql-${major%%/*}-plproxy")
-        ;;
-    esac
     ;;
 esac
 case " $* " in

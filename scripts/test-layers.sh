@@ -3,7 +3,6 @@
 # PG_CONFIG            selects the PostgreSQL
 # QUEEN_TEST_PROFILE   build profile of the extension (default: quick)
 # QUEEN_LONG=1         includes the long and random tests
-# QUEEN_TEST_DEFAULTS  a version, or `original`, in place of the recommended defaults
 # QUEEN_TEST_SEED      seed of the random tests (default: a fixed one, and a fresh one with QUEEN_LONG=1)
 
 pg_config=${PG_CONFIG:-$(scripts/pg-config.sh)}
@@ -29,28 +28,26 @@ hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TES
 # shm_gb      the free space that /dev/shm must have for its clusters, if that is more than usual
 # programs    it needs more than PostgreSQL, so `make t` installs the test prerequisites
 # assertions  it exercises the extension's use of PostgreSQL's C functions, so test-assert.sh runs it
-# original    it tests the broker or HTTP, so a long run repeats it whole with the original defaults
 layer_table='
-layer         runs       threads  shm_gb  programs  assertions  original
-sql           short      cores    -       no        yes         no
-semantics     short      cores+1  -       no        yes         yes
-races         rest       cores    -       no        yes         yes
-model         rest       cores    -       no        yes         no
-durability    rest       4+       -       yes       yes         yes
-twin          short      4+       -       no        yes         yes
-interrupts    rest       cores    -       no        yes         no
-security      short      cores+1  -       no        no          no
-dead_letters  short      cores+1  -       no        no          yes
-http          split      4+       -       yes       no          yes
-docs          rest       cores    -       yes       no          no
-upgrade       rest       cores    -       yes       no          no
-console       side       cores    -       yes       no          no
-performance   side       1        16      no        no          no
-shards        side/rest  cores    -       yes       no          no
-failover      side/rest  4+       -       yes       no          yes
-jobs          side/rest  cores    -       yes       no          no
-workers       alone      cores    -       yes       no          no
-libraries     alone      4+       -       yes       no          no
+layer         runs       threads  shm_gb  programs  assertions
+sql           short      cores    -       no        yes
+semantics     short      cores+1  -       no        yes
+races         rest       cores    -       no        yes
+model         rest       cores    -       no        yes
+durability    rest       4+       -       yes       yes
+twin          short      4+       -       no        yes
+interrupts    rest       cores    -       no        yes
+security      short      cores+1  -       no        no
+dead_letters  short      cores+1  -       no        no
+http          split      4+       -       yes       no
+docs          rest       cores    -       yes       no
+upgrade       rest       cores    -       yes       no
+console       side       cores    -       yes       no
+performance   side       1        16      no        no
+failover      side/rest  4+       -       yes       no
+jobs          side/rest  cores    -       yes       no
+workers       alone      cores    -       yes       no
+libraries     alone      4+       -       yes       no
 '
 
 # layer_column COLUMN: prints a line for each layer, with its name and its value.
@@ -172,16 +169,6 @@ run_layer() {
 # Runs the tests of a layer that match a filter in databases with unusual formats: UNUSUAL_DEFAULTS in tests/common/mod.rs.
 run_with_unusual_defaults() {
     env "PGRX_PG_CONFIG_PATH=$1" QUEEN_TEST_UNUSUAL=1 "$cargo" test "${packages[@]}" --test "$2" -- "${@:3}"
-}
-
-# run_with_original_defaults SERVER_PG_CONFIG LAYER
-# Repeats the layer's tests of tests/original.txt without `use_defaults`, and in a long run all of them.
-run_with_original_defaults() {
-    local filters=()
-    if [ "${QUEEN_LONG:-}" != 1 ] || [ "$(layer_property "$2" original)" != yes ]; then
-        mapfile -t filters < <(listed_tests tests/original.txt "$2")
-    fi
-    QUEEN_TEST_DEFAULTS=original run_layer "$1" "$2" "${filters[@]}"
 }
 
 # install_into SERVER_PG_CONFIG BUILD_PG_CONFIG

@@ -51,7 +51,7 @@ test_typescript() (
         npm install --silent --ignore-scripts --no-save --legacy-peer-deps "${lowest[@]}" || exit
     # These install the package into other projects.
     rm build/{builds,examples,orders}.test.js
-    # Each file gets its own database, because some change its defaults.
+    # Each file gets its own database, because some change its settings.
     for file in build/*.test.js; do
         DATABASE_URL=$(new_database) node --test --test-reporter=dot "$file" || status=1
     done

@@ -1,13 +1,12 @@
 #!/bin/bash
 # Runs the layers sql, semantics and upgrade on other major versions of PostgreSQL, which micromamba installs from
-# conda-forge. With 18, also runs the layer shards and the whole layer interrupts, and moves a filled database there
+# conda-forge. With 18, also runs the whole layer interrupts, and moves a filled database there
 # from 15 with pg_upgrade.
 #   test-versions.sh [MAJOR...]                   default: 16 17 18, and test-library-versions.sh
 #   test-versions.sh --compile-only [MAJOR...]
 # test-layers.sh lists the variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-source scripts/debian-source.sh
 source scripts/test-layers.sh
 
 compile_only=no
@@ -36,9 +35,6 @@ if [ $compile_only = yes ]; then
     exit
 fi
 
-# conda-forge has no PL/Proxy, so the examples with a router are left out, also in a CI.
-unset CI
-
 # The servers lie outside of the checkout, because PostgreSQL's user may not be allowed to read it.
 servers=$(mktemp -d /tmp/queen-versions-XXXXXX)
 trap 'rm -rf "$servers"' EXIT
@@ -56,15 +52,6 @@ install_server() {
         install_into "$servers/$1/bin/pg_config" "$build_config"
 }
 
-# shellcheck disable=SC2317 # `step` calls it
-install_plproxy() {
-    local work=$servers/plproxy
-    scripts/prerequisites.sh flex && mkdir -p "$work/source" && download_source "$work" postgresql-plproxy trixie &&
-        tar -xf "$work"/*.orig.tar.* -C "$work/source" --strip-components 1 &&
-        make -s -C "$work/source" install PG_CONFIG="$1" CC=gcc FLEX=flex BISON=bison with_llvm=no \
-            CFLAGS='-O1 -fPIC -fwrapv -fno-strict-aliasing'
-}
-
 source scripts/steps.sh
 layers=(sql semantics upgrade)
 step "build the sidecar and the tests" build_layers "${layers[@]}"
@@ -77,8 +64,6 @@ for major in "${majors[@]}"; do
     done
     if [ "$major" = 18 ]; then
         QUEEN_LONG=1 step "PostgreSQL 18: layer interrupts" run_layer "$servers/18/bin/pg_config" interrupts
-        step "PostgreSQL 18: build PL/Proxy" install_plproxy "$servers/18/bin/pg_config"
-        step "PostgreSQL 18: layer shards" run_layer "$servers/18/bin/pg_config" shards
         # Debian's 15 will not do: see "Tested versions" in docs/reference/platforms.md.
         step "PostgreSQL 15: install it and the extension" install_server 15
         step "pg_upgrade from 15 to 18" scripts/test-pg-upgrade.sh "$servers/15/bin" "$servers/18/bin"

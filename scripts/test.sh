@@ -45,16 +45,6 @@ run_layers() {
     done
 }
 
-repeat_with_original_defaults() {
-    local layer layers
-    mapfile -t layers < <(listed_layers tests/original.txt)
-    if [ "${QUEEN_LONG:-}" = 1 ]; then mapfile -t -O ${#layers[@]} layers < <(layers_with original yes); fi
-    for layer in "${all_layers[@]}"; do
-        if ! is_among "$layer" "${layers[@]}"; then continue; fi
-        step "layer $layer, original defaults" run_with_original_defaults "$pg_config" "$layer"
-    done
-}
-
 run_short() {
     required_step "build the sidecar and the main tests" build_with_unit_tests "${short_layers[@]}" http
     step "unit tests" run_unit_tests
@@ -78,7 +68,7 @@ run_rest() {
     side_job=$!
     set +m
     trap 'kill -- -$side_job 2>/dev/null; exit 130' INT TERM
-    step "names in the lists of tests" check_listed_tests tests/{long,check,original}.txt
+    step "names in the lists of tests" check_listed_tests tests/{long,check}.txt
     step "unit tests of the console" npm --prefix sidecar/console test
     step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
         tests/{monitoring,packages,scripts,databases}
@@ -92,7 +82,6 @@ run_rest() {
     else
         step "layer http, other routes" run_layer "$pg_config" http "${main_routes[@]/#/--skip=}"
         step "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
-        repeat_with_original_defaults
     fi
     if [ "${QUEEN_LONG:-}" = 1 ] && [ -z "${QUEEN_TEST_FILTER:-}" ]; then
         step "layer semantics, unusual defaults" run_with_unusual_defaults "$pg_config" semantics \
@@ -133,6 +122,6 @@ awk '
 ' <<<"$(<"$log")" | tee -a "$log" || status=1
 if [ "$part" = short ]; then
     echo "Left out: the layers ${other_layers[*]} ${side_layers[*]} ${lone_layers[*]};"
-    echo "the other routes, unusual and original defaults, queen-jobs, the crates' test programs, monitoring and packages. 'make test-all' runs them, too."
+    echo "the other routes, unusual defaults, queen-jobs, the crates' test programs, monitoring and packages. 'make test-all' runs them, too."
 fi
 exit $status

@@ -7,7 +7,6 @@ source scripts/steps.sh
 export UPDATE_EXPECT=1
 
 required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
-step "the tables of the defaults" run_unit_tests defaults::
 step "tests/sql/*.out" run_layer "$pg_config" sql
 step "tests/security/surface.txt" run_layer "$pg_config" security surface_txt
 step "tests/races/pairs.out" run_layer "$pg_config" races pairs::pairs_of_calls_lose_no_message_if_the_first_one_commits

@@ -167,7 +167,7 @@ def cases() -> list[Case]:
         polls, waits = with_job(LEASE, DELETE, otherwise="\\sleep 100 ms"), with_job(POP, ACK, otherwise=call)
         return Side(table(), script.format(INSERT), polls), Side(queue(), script.format(push()), waits)
 
-    without_defaults = Side(["SELECT queen.use_defaults(NULL)", *queue()], together(ORDER, push(", 'one'")))
+    without_overlap = Side(queue(options='{"overlappingPushes": "none"}'), together(ORDER, push(", 'one'")))
     with_key = Side(table(keys=True), KEYED)
     of_group = POP.replace("'q'", "'q', nullif('g' || :client_id::int % 10 + 1, 'g1')")
     partitions = "SELECT count(queen.push('q', '0', g::text)) FROM generate_series(0, 999) g"
@@ -195,7 +195,7 @@ def cases() -> list[Case]:
             Side([*queue(), partitions], together(ORDER, push(", (:n::int % 1000)::text"))),
         ),
         Case("order-push-ordered", 16, *in_order),
-        Case("order-push-ordered-without-defaults", 16, orders, without_defaults),
+        Case("order-push-ordered-without-overlap", 16, orders, without_overlap),
         Case("push-unprepared", 4, *alone, options=("-M", "extended")),
         Case("push-new-connection", 2, *alone, options=("-M", "extended", "-C", "-j", "2")),
         Case("push-encrypted", 16, inserts, Side(queue(options='{"encryptionEnabled": true}'), push())),
@@ -220,5 +220,5 @@ def cases() -> list[Case]:
         Case("standby-push-16", 16, *alone, standby=True),
         Case("standby-order-push-64", 64, *with_order, standby=True),
         Case("standby-order-push-ordered", 16, *in_order, standby=True),
-        Case("standby-order-push-ordered-without-defaults", 16, orders, without_defaults, standby=True),
+        Case("standby-order-push-ordered-without-overlap", 16, orders, without_overlap, standby=True),
     ]

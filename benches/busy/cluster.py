@@ -26,10 +26,8 @@ min_wal_size = 1GB
 max_wal_size = 8GB
 jit = off
 """
-# Each build gets the recommended defaults of its version.
-# The newest defaults that the installed version has.
-NEWEST_DEFAULTS = "CASE WHEN extversion ~ '^0[.][4-6][.]' THEN left(extversion, 3) ELSE '0.7' END"
-USE_DEFAULTS = f"SELECT queen.use_defaults({NEWEST_DEFAULTS}) FROM pg_extension WHERE extname = 'queen'"
+# The other build of a comparison may be 0.8.0, which has the recommended defaults only after this call.
+USE_DEFAULTS = "SELECT queen.use_defaults('0.7')"
 
 
 async def relay(source: Path, target: Path) -> None:

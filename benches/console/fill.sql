@@ -1,7 +1,6 @@
 -- Fills the database of the benchmark (see README.md). Only the history is written directly into a table.
 DROP EXTENSION IF EXISTS queen;
 CREATE EXTENSION queen;
-SELECT queen.use_defaults('0.7');
 CREATE EXTENSION IF NOT EXISTS pg_stat_statements;
 SET synchronous_commit = off;
 

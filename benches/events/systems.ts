@@ -77,15 +77,7 @@ function subscriberWithHandler(group: string, handle: Handle): Library.Subscribe
       if (options.handler === "paced") await sleep(20);
     });
   }
-  const effect = effectOf(group, handle);
-  if (library.once) return one.on<Event>("own", library.once(pool, effect));
-  // The library of 0.4.0 has only the manual steps.
-  return one.on<Event>("own", (event, { firstTime, complete }) =>
-    inTransaction(async (client) => {
-      if (await firstTime(client)) await effect(event, client);
-      await complete(client);
-    }),
-  );
+  return one.on<Event>("own", library.once(pool, effectOf(group, handle)));
 }
 
 async function queen(handle: Handle): Promise<Publisher> {

@@ -25,7 +25,7 @@ new_cluster "$folder" "$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')"
 start_cluster "$folder" listen_addresses= port=6432 max_connections=400 shared_buffers=2GB max_wal_size=4GB \
     checkpoint_timeout=30min jit=off
 dsn="host=$folder port=6432 user=postgres dbname=postgres"
-"$bin/psql" -Xq -v ON_ERROR_STOP=1 -d "$dsn" -c "CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')" \
+"$bin/psql" -Xq -v ON_ERROR_STOP=1 -d "$dsn" -c "CREATE EXTENSION queen; SELECT queen.use_defaults()" \
     -f "$pgmq/sql/pgmq.sql" >/dev/null
 url=$(start_sidecar "$folder" 6432 postgres "${HTTP_PORT:-0}")
 

@@ -59,9 +59,8 @@ class Cluster:
             shutil.chown(folder, "postgres")
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
         self.backend(["CREATE EXTENSION queen", *ROLES[role]])
-        if self.has_function("use_defaults"):
-            version = "CASE WHEN extversion ~ '^0[.][4-6][.]' THEN left(extversion, 3) ELSE '0.7' END"
-            self.backend([f"SELECT queen.use_defaults({version}) FROM pg_extension WHERE extname = 'queen'"])
+        # The other build of a comparison may be 0.8.0, which has the recommended defaults only after this call.
+        self.backend(["SELECT queen.use_defaults('0.7')"])
 
     def run(self, command: list[str], script: str = "") -> str:
         """Run a program, as user postgres if this is root, and return its output."""
@@ -87,8 +86,7 @@ class Cluster:
             f"pop and ack, {batch}": f"SELECT 1 / queen.ack_lease(lease_id) FROM ({POP.format(batch=batch)}) p"
             for batch in PUSH
         }
-        if self.has_function("push_items"):
-            calls |= {f"push_items, {batch}": PUSH_ITEMS.format(items=",".join([ITEM] * batch)) for batch in PUSH}
+        calls |= {f"push_items, {batch}": PUSH_ITEMS.format(items=",".join([ITEM] * batch)) for batch in PUSH}
         preparations = {}
         for name, key in (("", "NULL"), (" with a key", "md5(random()::text)")):
             for how, size in (("singly", 1), ("in 1000", 1000)):
@@ -98,10 +96,6 @@ class Cluster:
         counts = self.measure({title: Call(sql, preparations.get(title, ())) for title, sql in calls.items()})
         self.backend(["SELECT queen.drop_queue('q')"])
         return counts
-
-    def has_function(self, name: str) -> bool:
-        """Return whether this build of queen has the function."""
-        return f"queen_{name}" in self.backend([f"SELECT prosrc FROM pg_proc WHERE proname = '{name}'"])
 
     def measure(self, calls: dict[str, Call]) -> dict[str, int]:
         """Run the calls in one backend, and return the mean instructions of each."""

@@ -26,12 +26,11 @@ def pop(group: str, leases: int = 1) -> str:
     return f"queen.pop_events('q', '{group}', '{GROUPS[group]}', {leases})"
 
 
-def calls(cluster: Cluster) -> dict[str, Call]:
+def calls() -> dict[str, Call]:
     """Return the calls. Those that consume divide by zero if they find too few events."""
-    several = f"(SELECT queen.ack_lease(lease_id) FROM {pop('several', LEASES)}) a (messages)"
-    if cluster.has_function("ack_leases"):
-        several = f"queen.ack_leases(ARRAY(SELECT lease_id FROM {pop('several', LEASES)}))"
-    found = {
+    several = f"queen.ack_leases(ARRAY(SELECT lease_id FROM {pop('several', LEASES)}))"
+    once = f"queen.finish_once(queen.begin_once({MARK}) ->> 'transaction', {MARK}, lease_id)"
+    return {
         "empty pop": Call(f"SELECT FROM {pop('single')}", [PUBLISH_TO_ALL, *DRAIN], repeats=20),
         "publish": Call(PUBLISH.format(key="nextval('keys')"), repeats=20),
         "publish, new key": Call(PUBLISH.format(key="-nextval('keys')"), repeats=20),
@@ -45,16 +44,11 @@ def calls(cluster: Cluster) -> dict[str, Call]:
             f"SELECT 1 / count(queen.ack_lease(lease_id)) FROM {pop('batch')}", repeats=8, events=LEASES
         ),
         "duplicate of a unique job": Call(UNIQUE, repeats=20),
+        "pop and once": Call(f"SELECT 1 / count({once}) FROM {pop('single')}", repeats=20),
+        "publish, idle key": Call(
+            PUBLISH.format(key="nextval('keys')"), [*DRAIN, "SELECT setval('keys', 1), queen.maintain()"], repeats=20
+        ),
     }
-    if cluster.has_function("begin_once"):
-        once = f"queen.finish_once(queen.begin_once({MARK}) ->> 'transaction', {MARK}, lease_id)"
-        found["pop and once"] = Call(f"SELECT 1 / count({once}) FROM {pop('single')}", repeats=20)
-    found["publish, idle key"] = Call(
-        PUBLISH.format(key="nextval('keys')"),
-        [*DRAIN, "SELECT setval('keys', 1), queen.maintain()"],
-        repeats=20,
-    )
-    return found
 
 
 def count(cluster: Cluster) -> dict[str, int]:
@@ -62,7 +56,7 @@ def count(cluster: Cluster) -> dict[str, int]:
     setup = ["CREATE SEQUENCE keys"]
     setup += ["SELECT queen.push('jobs', '0')", "SELECT queen.ack_lease(lease_id) FROM queen.pop('jobs')"]
     cluster.backend([*setup, *DRAIN, *[PUBLISH_TO_ALL, *DRAIN] * 5])
-    return cluster.measure(calls(cluster))
+    return cluster.measure(calls())
 
 
 def main() -> None:

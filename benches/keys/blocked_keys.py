@@ -104,7 +104,6 @@ def main() -> None:
         try:
             with connect(dsn) as db:
                 db.execute("CREATE EXTENSION queen")
-                db.execute("SELECT queen.use_defaults('0.7')")
                 db.execute("SELECT queen.declare_events('shop', 'payment', %s)", [ORDERED])
                 publish(db, options.keys, TYPES[0], consume("payment"))
                 summarize(db, options.keys)

@@ -78,8 +78,6 @@ def fill(dsn: str, keys: int, events: int = len(TYPES), readers: int = len(GROUP
 
     with connect(dsn) as db, ThreadPoolExecutor(len(GROUPS)) as threads:
         db.execute("CREATE EXTENSION queen")
-        version = "CASE WHEN extversion ~ '^0[.][4-6][.]' THEN left(extversion, 3) ELSE '0.7' END"
-        db.execute(f"SELECT queen.use_defaults({version}) FROM pg_extension WHERE extname = 'queen'")
         db.execute("SELECT queen.configure('shop')")
         list(threads.map(produce, range(PRODUCERS)))
         groups = list(GROUPS)[:readers]

@@ -64,7 +64,6 @@ impl System {
         match self {
             System::Queen => {
                 "CREATE EXTENSION queen;
-                 SELECT queen.use_defaults('0.7');
                  GRANT queen_producer, queen_consumer TO application;"
             }
             // By default, PgQ delivers after 3 seconds or 500 messages.

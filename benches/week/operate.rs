@@ -32,8 +32,8 @@ async fn decide_about_dead_letters(week: &Week) -> Result<()> {
     let discard = "SELECT queen.dlq_discard(cause => 'obsolete', note => 'the customer has left', \
                                             filter => '{\"queue\": \"mails\"}')";
     let delete = "SELECT queen.dlq_delete_row(d.id) FROM unnest(ARRAY['replayed', 'discarded']) s(status) \
-                   CROSS JOIN LATERAL queen.dlq_list(status => s.status, \"to\" => now() - interval '1 minute', \
-                                                     max_rows => 10000) d";
+                   CROSS JOIN LATERAL queen.dlq_list_v2(status => s.status, \"to\" => now() - interval '1 minute', \
+                                                        max_rows => 10000) d";
     week.every(Duration::from_secs(30), async |n| {
         session.run("decide", if n % 2 == 0 { replay } else { discard }, &[]).await?;
         session.run("delete dead letters", delete, &[]).await?;

@@ -20,7 +20,7 @@ trap finish EXIT
 new_cluster "$folder" "$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')"
 start_cluster "$folder" listen_addresses= port=6432 shared_preload_libraries=queen,pg_stat_statements
 "$bin/psql" -Xq -h "$folder" -p 6432 -U postgres -v ON_ERROR_STOP=1 -o /dev/null \
-    -c "CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')"
+    -c "CREATE EXTENSION queen"
 url=$(start_sidecar "$folder" 6432 postgres 0)
 
 QUEEN_URL=$url DATABASE_URL="host=$folder port=6432 user=postgres" SIDECAR_PID=$(sidecar_pid "$folder") \

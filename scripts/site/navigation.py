@@ -57,6 +57,6 @@ def section_of(page: str) -> str:
         raise SystemExit(f"add {page} to the table in {CONTENTS}")
     if page.startswith("examples/"):
         return "Examples"
-    if page.startswith(("docs/releases/", "CHANGELOG", "SECURITY")):
+    if page.startswith(("CHANGELOG", "SECURITY")):
         return "Releases"
     return "Contributing"

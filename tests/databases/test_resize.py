@@ -276,10 +276,10 @@ report.with_options(key="zoe").add_cron("of zoe", "@yearly")
     assert {(database, queue) for database, _, queue in shop.check()} == {("shop0", "reports"), ("shop5", "reports")}
 
 
-def test_an_added_database_has_the_queues_and_defaults_of_the_others(shop):
+def test_an_added_database_has_the_queues_of_the_others(shop):
     shop.drain(OLD)
     shop.shell(ADD)
-    setup = "SELECT queue, options, queen.defaults() FROM queen.queues ORDER BY queue"
+    setup = "SELECT queue, options FROM queen.queues ORDER BY queue"
     assert shop.sql("db2", "shop4", setup) == shop.sql(*OLD, setup) != []
     blocks = "SELECT queen.configure_group('payments', NULL) -> 'blockOnDeadLetter'"
     assert shop.sql("db2", "shop4", blocks) == [(True,)]

@@ -53,6 +53,6 @@ if grep -E 'WARN|ERROR' "$folder/service.log"; then exit 1; fi
 
 for database in diesel sea_orm; do
     sql postgres "CREATE DATABASE $database"
-    sql $database "CREATE EXTENSION queen; SELECT FROM queen.use_defaults('0.7')"
+    sql $database "CREATE EXTENSION queen"
 done
 "$cargo" test --manifest-path tests/install/orms/Cargo.toml

@@ -15,11 +15,8 @@ GROUP = 'queue="q", group="g"'
 SERIES = [
     ("up", "", "1+0", "1+0"),
     ("queen_database_up", "", "1+0", "0+0"),
-    ("queen_shard_up", 'shard="1"', "1+0", "0+0"),
     ("queen_database_bytes", "", "90000000000+0", "20000000000+100000000"),
     ("queen_disk_low", "", "0+0", "2+0"),
-    ("queen_defaults_version", 'instance="first"', "7+0", "0+0"),
-    ("queen_defaults_version", 'instance="second"', "7+0", "7+0"),
     ("queen_keys_invalid", "", "0+0", "1+0"),
     ("queen_maintenance_age_seconds", "", "1+0", "4000+0"),
     ("queen_retention_behind_seconds", "", "0+0", "700+0"),
@@ -83,13 +80,6 @@ def test_each_alert_fires_once_for_the_database_that_has_the_problem(tmp_path, d
     label = f', database="{database}"' if database else ""
     names = re.findall(r"- alert: (\w+)", ALERTS.read_text())
     promtool(tmp_path, inputs, [expect(FIRING, "390m", [f'alertname="{name}"{label}' for name in names])])
-
-
-def test_defaults_are_compared_within_a_scrape_job(tmp_path):
-    chosen = [("shop0", 7, "shop"), ("shop1", 6, "shop"), ("crm0", 0, "crm"), ("crm1", 0, "crm")]
-    inputs = [series("queen_defaults_version", database, f"{version}+0", job=job) for database, version, job in chosen]
-    firing = 'count by (database) (ALERTS{alertstate="firing", alertname="QueenDefaultsDiffer"})'
-    promtool(tmp_path, inputs, [expect(firing, "10m", ['database="shop1"'])])
 
 
 def test_a_database_is_reported_if_none_of_its_sidecars_has_ever_answered(tmp_path):

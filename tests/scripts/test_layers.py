@@ -53,7 +53,6 @@ def test_the_table_has_only_values_that_the_scripts_know():
         "shm_gb": r"-|\d+",
         "programs": r"yes|no",
         "assertions": r"yes|no",
-        "original": r"yes|no",
     }
     for column, values in known.items():
         rows = run(f"layer_column {column}").stdout

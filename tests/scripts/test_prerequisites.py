@@ -55,7 +55,7 @@ def run(folder, plan, programs):
         (NEWER_SERVER, cluster(15, "online")),
         (NEWER_SERVER, cluster(15, "online,recovery,patroni")),
         (NEWER_SERVER, cluster(15, "down") | process("/usr/lib/postgresql/15/bin/postgres -D /srv/data")),
-        (f"Inst postgresql-15-plproxy [2.10.0-8] (2.10.0-8+b1 {SOURCE}) []", cluster(15, "online")),
+        (f"Inst postgresql-15-repack [2.10.0-8] (2.10.0-8+b1 {SOURCE}) []", cluster(15, "online")),
         ("Remv postgresql-15:amd64 [15.18-0+deb12u1]", cluster(15, "online")),
     ],
 )
@@ -73,7 +73,7 @@ def test_nothing_is_installed_if_that_would_replace_files_of_a_running_server(tm
         (NEW_SERVER, {}),
         (NEWER_SERVER, cluster(15, "down") | process("/usr/lib/postgresql/15/bin/psql")),
         (NEWER_SERVER, cluster(16, "online")),
-        (f"Inst postgresql-15-plproxy (2.10.0-8+b1 {SOURCE}) [libpq-dev:amd64 ]", cluster(15, "online")),
+        (f"Inst postgresql-15-repack (2.10.0-8+b1 {SOURCE}) [libpq-dev:amd64 ]", cluster(15, "online")),
         (f"Inst postgresql-client-15 [15.18-0+deb12u1] (15.20-0+deb12u1 {SOURCE})", cluster(15, "online")),
     ],
 )

@@ -50,7 +50,7 @@ def show(**figures: float) -> None:
 
 async def install() -> None:
     async with await psycopg.AsyncConnection.connect(URL, autocommit=True) as connection:
-        await connection.execute("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')")
+        await connection.execute("CREATE EXTENSION queen")
         # A worker declares its queue.
         await Worker(noop, until_empty=True).run_until(URL, asyncio.Event().wait())
         for first in range(0, COMMAND["jobs"], 1000):

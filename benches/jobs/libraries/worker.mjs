@@ -20,7 +20,7 @@ async function queenJobs() {
   const [noop] = types;
   return {
     async install() {
-      await pool.query("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')");
+      await pool.query("CREATE EXTENSION queen");
       await new Worker({ jobs: [noop], logger }).declare(connectionString);
     },
     enqueue: (n, queue = 0) => types[queue].enqueue(pool, { n }),

@@ -31,7 +31,7 @@ new_cluster "$cluster" "$password"
 start_cluster "$cluster" "port=$port" listen_addresses=127.0.0.1
 DATABASE_URL=postgres://postgres:$password@127.0.0.1:$port/postgres
 POSTGRES_PID=$(server head -n 1 "$cluster/data/postmaster.pid")
-"$bin/psql" -Xq "$DATABASE_URL" -c "CREATE EXTENSION IF NOT EXISTS queen; SELECT queen.use_defaults('0.7')" >/dev/null
+"$bin/psql" -Xq "$DATABASE_URL" -c "CREATE EXTENSION IF NOT EXISTS queen" >/dev/null
 if ! kill -0 "$REDIS_PID"; then
     echo "Redis does not start. If its port is in use, set PREFORK_PORT." >&2
     exit 1

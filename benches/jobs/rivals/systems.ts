@@ -25,7 +25,7 @@ async function queen({ url, queue, concurrency, run }: Setup, on: "pool" | "tran
   const { default: pg } = await import("pg");
   const { job, Worker } = await import("../../../clients/typescript/dist/index.js");
   const pool = new pg.Pool({ connectionString: url, max: POOL_SIZE });
-  await pool.query("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')");
+  await pool.query("CREATE EXTENSION queen");
   const noop = job({ queue, name: "noop" }, async (payload: Payload) => run(payload));
   const worker = new Worker({ jobs: [noop], concurrency, logger: { info() {}, warn() {}, error: console.error } });
   await worker.declare(url);

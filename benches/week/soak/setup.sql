@@ -1,6 +1,5 @@
 -- Each job has a number. The consumers add up what they complete, in the transaction of the acknowledgment.
 CREATE EXTENSION queen;
-SELECT queen.use_defaults('0.7');
 SELECT queen.configure('jobs', '{"completedRetentionSeconds": 60, "dedupWindowSeconds": 60, "retryLimit": 2, "retryDelay": 500}');
 SELECT count(*) FROM queen.pop('jobs');
 CREATE SEQUENCE numbers;

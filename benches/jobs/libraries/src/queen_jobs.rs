@@ -65,7 +65,7 @@ impl Library for Queen {
     }
 
     async fn install(&self) -> Result {
-        self.0.get().await?.batch_execute("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')").await?;
+        self.0.get().await?.batch_execute("CREATE EXTENSION queen").await?;
         Ok(declare(self.0.clone(), &Worker::new().handle(noop)).await?)
     }
 
