@@ -1,6 +1,7 @@
 //! Releases the workspace's version, and begins the next one. `docs/internals/updates.md` lists what a release freezes.
 
 mod examples;
+mod retire;
 pub mod test_names;
 mod version;
 
@@ -67,11 +68,7 @@ impl Steps<'_> {
     fn freeze(&self) -> Result<()> {
         let root = self.root;
         install::run(root, self.postgres, "quick")?;
-        let shards = format!("shards/full/queen_shards--{VERSION}.sql");
-        fs::write(root.join(&shards), install::shards_script(root)?)?;
-        // This comes first, because `add` makes this version the last release.
-        test_names::delete_last_list(root)?;
-        released::add(root, &[&format!("sql/full/{NAME}--{VERSION}.sql"), &shards])?;
+        released::add(root, &[&format!("sql/full/{NAME}--{VERSION}.sql")])?;
 
         let folder = format!("tests/releases/{VERSION}");
         let frozen = root.join(&folder);
@@ -87,6 +84,8 @@ impl Steps<'_> {
     }
 
     fn begin(&self, next: &str) -> Result<()> {
+        // Not in the release's own commit, whose tests run the programs of the release before it.
+        retire::delete_programs_except(&self.root.join("tests/releases"), VERSION)?;
         version::raise(self.root, next)?;
         let heading = format!("## {VERSION}\n");
         let changelog = self.changelog()?.replacen(&heading, &format!("## {next}{UNRELEASED}\n\n{heading}"), 1);

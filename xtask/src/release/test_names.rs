@@ -20,12 +20,6 @@ pub fn list(root: &Path) -> Result<String> {
     Ok(lines)
 }
 
-/// Deletes the list of the last release, which nothing reads once another release follows. Its reasons stay.
-pub fn delete_last_list(root: &Path) -> Result<()> {
-    let list = root.join("tests/releases").join(last_release(root)?).join(FILE);
-    fs::remove_file(&list).wrap_err_with(|| format!("cannot delete {}", list.display()))
-}
-
 fn last_release(root: &Path) -> Result<String> {
     Ok(released::of(root, NAME)?.pop().ok_or_eyre("there is no release")?.version)
 }
@@ -43,7 +37,7 @@ pub fn check(root: &Path) -> Result<()> {
     }
     ensure!(
         gone.iter().all(|test| reason_for(test, &reasons).is_some()),
-        "bring each test back, or list it in tests/releases/{release}/differences/{FILE}, below a line \"# REASON\""
+        "bring each test back, or list it in tests/releases/{release}/differences/{FILE}, below a line \"# Step: HEADING\""
     );
     Ok(())
 }
