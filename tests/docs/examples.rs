@@ -127,8 +127,3 @@ fn normalize(text: &str) -> String {
     }
     lines
 }
-
-/// Returns whether the examples of a page call `use_defaults` themselves.
-pub fn choose_defaults(blocks: &[Block]) -> bool {
-    blocks.iter().any(|block| block.code.contains("queen.use_defaults("))
-}

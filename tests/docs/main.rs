@@ -4,7 +4,7 @@
 //!
 //! - Fenced blocks tagged `sql` run in one psql session per page, as superuser. Each block tagged `sh` runs in its own
 //!   shell, with the QUEEN_URL of a sidecar for the same database. `sql no-run` and `sh no-run` skip a block.
-//! - The database has the recommended defaults, unless the page chooses them itself.
+//! - The database has only the extension.
 //! - A block must not fail, unless the `text` block after it contains an `ERROR`.
 //! - A `text` block directly after a block is its expected output. Only words are compared, not the layout of tables.
 //!   UUIDs and times are masked.
@@ -16,9 +16,10 @@ mod imports;
 mod links;
 mod markdown;
 mod mentions;
+mod removed_functions;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::{defaults, shared_cluster};
+use queen_tests::shared_cluster;
 use std::fs;
 use std::path::Path;
 
@@ -27,6 +28,7 @@ fn main() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let name_of = |document: &Path| document.strip_prefix(&root).unwrap_or(document).display().to_string();
     let mut trials = Vec::from(imports::trials());
+    trials.push(removed_functions::trial());
     for document in links::markdown_files(&root) {
         let name = name_of(&document);
         if name == "README.md" || name.starts_with("docs/") || name.starts_with("tests/docs/") {
@@ -62,8 +64,6 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
         return Ok(());
     }
     let cluster = shared_cluster();
-    // A page that chooses its defaults must work in a database that has none yet.
-    let version = if examples::choose_defaults(&blocks) { defaults::ORIGINAL } else { defaults::RECOMMENDED };
-    let database = cluster.database_with_defaults(version);
+    let database = cluster.fresh_database_blocking();
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }
