@@ -64,8 +64,3 @@ fn replace_file(folder: &Path, name: &str, bytes: &[u8]) -> Result<()> {
             )
         })
 }
-
-/// Returns the install script of `queen_shards`.
-pub fn shards_script(root: &Path) -> Result<String> {
-    Ok(fs::read_to_string(root.join("shards/install.sql"))?)
-}
