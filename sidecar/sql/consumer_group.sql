@@ -1,7 +1,6 @@
 -- GET /api/v1/consumer-groups/:group: the position of a consumer group in each partition. $1 is the group, $2 a queue
 -- or NULL for all queues, $3 the last partition on the previous page or NULL, and $4 the maximum number of partitions
 -- on the page, of all queues together. Returns {} if the group does not exist.
-/* of queue $2 */
 WITH own AS MATERIALIZED (
     SELECT c.queue, c.conflation
       FROM queen.consumer_groups c

@@ -2,7 +2,6 @@
 -- queue, $2 the group or NULL for the slowest group, $3 the last partition on the previous page or NULL, and $4 the
 -- maximum number of partitions on the page. Returns no row if the queue does not exist. For a new group, all messages
 -- are pending. `totals` counts the messages of the listed partitions. depth_totals.sql counts those of all.
-/* of queue $1 */
 WITH own AS MATERIALIZED (
     SELECT count(*) > 0 AS known,
            coalesce(bool_or(c.conflation), false) AS conflation,

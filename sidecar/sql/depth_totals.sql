@@ -1,21 +1,14 @@
 -- Returns the `totals` of depth.sql for all partitions of the queue $1, or no row if it does not exist. $2 is the group,
 -- or NULL for the slowest group.
-/* of queue $1 */
 WITH own AS MATERIALIZED (
-    SELECT count(*) > 0 AS is_read, coalesce(bool_or(c.conflation AND $2::text IS NOT NULL), false) AS conflation,
-           coalesce(current_setting('queen_shards.queue', true), '') <> '' AS is_router
+    SELECT count(*) > 0 AS is_read, coalesce(bool_or(c.conflation AND $2::text IS NOT NULL), false) AS conflation
       FROM queen.consumer_groups c
      WHERE c.queue = $1::text AND coalesce(c.consumer_group = $2::text, c.subscription_mode IS NOT NULL)),
--- Without a reader, even idle partitions have lag. queen.depths counts them fast, but a router would ask all its shards.
+-- Without a reader, even idle partitions have lag. queen.depths counts them fast.
 unread AS (
     SELECT d.messages, d.partitions_with_messages, d.total_lag, d.processing, d.partitions_with_lag, d.partitions_pending
       FROM queen.depths() d
-     WHERE (SELECT NOT is_read AND NOT is_router FROM own) AND d.queue = $1::text AND d.consumer_group IS NULL
-     UNION ALL
-    SELECT l.last_offset - l.log_start + 1, (l.last_offset >= l.log_start)::int, l.pending + l.processing, l.processing,
-           (l.pending + l.processing > 0)::int, (l.pending > 0)::int
-      FROM queen.partition_list($1::text, max_rows => 2147483647) l
-     WHERE (SELECT NOT is_read AND is_router FROM own)),
+     WHERE (SELECT NOT is_read FROM own) AND d.queue = $1::text AND d.consumer_group IS NULL),
 parts(pending, processing, partitions_pending, partitions_ready) AS (
     SELECT l.pending + l.processing, l.processing, (l.pending + l.processing > 0)::int, (l.pending > 0)::int
       FROM queen.partition_list($1::text, $2::text, sort => 'lag', max_rows => 2147483647) l

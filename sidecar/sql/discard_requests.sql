@@ -1,5 +1,4 @@
 -- GET /api/v1/dlq/discard-requests: lists the 200 newest requests to discard dead letters. $1 is the queue or NULL.
-/* of queue $1 */
 SELECT json_build_object('requests', coalesce(json_agg(json_build_object(
            'requestId', r.request_id, 'queue', r.queue, 'records', r.records, 'cause', r.cause,
            'note', queen.shorten_texts(to_jsonb(r.note), r.requests), 'filter', queen.shorten_texts(r.filter, r.requests),

@@ -1,5 +1,5 @@
 -- GET /api/v1/dlq/failures: lists the failures that dead letters have in common. $1 to $8 are the arguments queue to `to` of
--- queen.dlq_failures, or NULL, $9 is `after` or NULL, and $10 the limit.
+-- queen.dlq_failures_v2, or NULL, $9 is `after` or NULL, $10 the limit, and $11 the partition or NULL.
 SELECT json_build_object(
            'total', coalesce(max(f.total_failures), 0),
            'messages', coalesce(max(f.total_messages), 0),
@@ -11,5 +11,5 @@ SELECT json_build_object(
                'owner', f.owner, 'runbook', f.runbook, 'newestId', f.newest_id, 'job', f.job,
                'note', CASE WHEN f.note IS NOT NULL
                             THEN json_build_object('text', f.note, 'by', f.noted_by, 'at', f.noted_at) END) ORDER BY f.ordinality), '[]'))::text
-  FROM queen.dlq_failures($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, $9, $10)
+  FROM queen.dlq_failures_v2($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, $9, $10, $11)
        WITH ORDINALITY f

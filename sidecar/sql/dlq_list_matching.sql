@@ -1,18 +1,25 @@
--- GET /api/v1/dlq/list with the parameter payload, job or error: as dlq_list.sql, but only dead letters that match the JSON
--- path $13, the job type $14 and the part of an error text $15. Checks the next 1000 dead letters, so that the work is limited.
--- So a page can have fewer dead letters than the limit, although there is a next page. Does not count all that match.
-WITH filter AS MATERIALIZED (SELECT queen.payload_filter($13::text) AS path),
+-- GET /api/v1/dlq/list with the parameter payload, job, error or partition: as dlq_list.sql, but only dead letters that match
+-- the JSON path $13, the job type $14, the part of an error text $15 and the partition $16. With any of $13 to $15, it checks
+-- only the next 1000 dead letters, so a page can be short although there is a next one, and it does not count all that match.
+WITH filter AS MATERIALIZED (
+    SELECT queen.payload_filter($13::text) AS path, s.is_search, CASE WHEN s.is_search THEN 1000 ELSE $10::int END AS to_check
+      FROM (SELECT num_nonnulls($13::text, $14::text, $15::text) > 0 AS is_search) s),
 checked AS MATERIALIZED (
-    SELECT row_number() OVER (ORDER BY r.failed_at DESC, r.id DESC) AS n, r.id, r.page_cursor, r.matches
-      FROM (SELECT d.id, d.failed_at, d.page_cursor, queen.dlq_matches(d, $14::text, $15::text, (SELECT path FROM filter)) AS matches
-              FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, $9, 1000, $11) d
-            OFFSET 0) r),
-found AS MATERIALIZED (SELECT c.n, c.id FROM checked c WHERE c.matches ORDER BY c.n LIMIT $10::int),
--- The last dead letter that this page covers.
-last AS (SELECT CASE WHEN (SELECT count(*) FROM found) = $10::int THEN (SELECT max(n) FROM found)
-                     WHEN (SELECT count(*) FROM checked) = 1000 THEN 1000 END AS n)
-SELECT '{"total":null,"records":['
-       || coalesce((SELECT string_agg(queen.dlq_record_json(f.id, $11, $12), ',' ORDER BY f.n) FROM found f), '')
-       || '],"next":' || coalesce(to_json(c.page_cursor)::text, 'null') || '}'
-  -- The join refuses a wrong path even if there is no dead letter.
-  FROM filter CROSS JOIN last l LEFT JOIN checked c ON c.n = l.n
+    SELECT row_number() OVER newest AS n, r.id, r.page_cursor, r.matches,
+           count(*) FILTER (WHERE r.matches) OVER newest AS found, sum(r.bytes) FILTER (WHERE r.matches) OVER newest AS bytes
+      FROM (SELECT d.id, d.failed_at, d.page_cursor, queen.dlq_matches(d, $14::text, $15::text, f.path) AS matches,
+                   least(octet_length(d.payload_text), $12::int) AS bytes
+              FROM filter f
+             CROSS JOIN queen.dlq_list_v2($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, $9, f.to_check, $11, $16) d
+            OFFSET 0) r
+    WINDOW newest AS (ORDER BY r.failed_at DESC, r.id DESC)),
+-- A page has at most 16 MiB of payloads, or one dead letter.
+page AS MATERIALIZED (SELECT * FROM checked c WHERE c.found <= $10::int AND (c.found <= 1 OR c.bytes <= 16777216))
+SELECT '{"total":' || CASE WHEN f.is_search THEN 'null' ELSE coalesce((
+           SELECT t.total_messages
+             FROM queen.dlq_failures_v2($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, NULL, 1, $16) t), 0)::text END
+       || ',"records":['
+       || coalesce((SELECT string_agg(queen.dlq_record_json(p.id, $11, $12), ',' ORDER BY p.n) FROM page p WHERE p.matches), '')
+       || '],"next":' || coalesce(to_json(last.page_cursor)::text, 'null') || '}'
+  FROM filter f
+  LEFT JOIN (SELECT * FROM page p ORDER BY p.n DESC LIMIT 1) last ON last.n = f.to_check OR last.n < (SELECT count(*) FROM checked)

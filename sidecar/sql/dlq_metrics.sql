@@ -23,9 +23,6 @@ series(name, labels, value) AS MATERIALIZED (
       FROM queen.maintenance m
      WHERE current_setting('queen.automatic_maintenance', true) = 'on'
      UNION ALL
-    SELECT 'queen_defaults_version', '[]', coalesce(100 * split_part(v, '.', 1)::int + split_part(v, '.', 2)::int, 0)
-      FROM jsonb_extract_path_text(queen.defaults(), 'version') v
-     UNION ALL
     SELECT 'queen_lost_hints_total', '[]', lost_hints FROM queen.maintenance
      UNION ALL
     SELECT 'queen_retention_behind_seconds', '[]', extract(epoch FROM behind) FROM queen.maintenance
@@ -95,7 +92,7 @@ series(name, labels, value) AS MATERIALIZED (
              LIMIT 100) q
      CROSS JOIN LATERAL (SELECT count(*) FILTER (WHERE l.redaction = 'none'
                                                     OR q.mode = 'encrypt' AND l.redaction = 'redacted') AS n
-                           FROM queen.dlq_list(q.queue, max_rows => 100, redacted => true) l) d
+                           FROM queen.dlq_list_v2(q.queue, max_rows => 100, redacted => true) l) d
      UNION ALL
     SELECT 'queen_dlq_depth_by_queue', json_build_array(json_build_array('queue', s.queue)), sum(s.pending + s.approved)
       FROM stat s GROUP BY s.queue
@@ -112,7 +109,6 @@ SELECT json_agg(json_build_object(
   FROM (VALUES
        ('queen_dlq_depth', 'Pending and approved dead letters.'),
        ('queen_maintenance_age_seconds', 'Time since retention and housekeeping last ran.'),
-       ('queen_defaults_version', 'The defaults that use_defaults has chosen: 7 for 0.7, and 0 for the original ones.'),
        ('queen_lost_hints_total', 'Lost delivery hints that housekeeping has replaced.'),
        ('queen_retention_behind_seconds', 'For how long the current round of retention has been due.'),
        ('queen_retention_held_messages', 'Messages beyond completedRetentionSeconds that stay because of a group.'),

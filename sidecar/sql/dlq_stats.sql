@@ -1,6 +1,5 @@
 -- GET /api/v1/dlq/stats: returns the statistics of dead letters, and the paused consumer groups. $1 is the queue or
 -- NULL, $2 the consumer group or NULL, and $3 the number of minutes for rates or NULL.
-/* of queue $1 */
 SELECT json_build_object(
        'paused', (SELECT coalesce(json_agg(json_build_object(
                              'queue', c.queue, 'consumerGroup', c.consumer_group, 'pausedAt', c.paused_at,

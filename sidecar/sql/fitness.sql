@@ -1,11 +1,9 @@
 -- Checks whether PostgreSQL can serve the sidecar: returns the version of the extension, whether its functions exist,
--- whether this login may call them, whether this session can write, and whether the database is a router, which forwards
--- calls to several servers (docs/guides/shards.md). Reads only catalogs, which every login may read.
+-- whether this login may call them, and whether this session can write. Reads only catalogs, which every login may read.
 SELECT e.extversion,
        p.oid IS NOT NULL,
        coalesce(has_schema_privilege(e.extnamespace, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE'), false),
-       current_setting('transaction_read_only') = 'off',
-       EXISTS (SELECT FROM pg_catalog.pg_foreign_server s WHERE s.srvname = 'queen')
+       current_setting('transaction_read_only') = 'off'
   FROM (VALUES (1)) one
   LEFT JOIN pg_catalog.pg_extension e ON e.extname = 'queen'
   LEFT JOIN LATERAL (SELECT f.oid

@@ -1,6 +1,5 @@
 -- GET /api/v1/flows. $1 queue, $2 state, $3 parent, $4 `next` of the previous page, $6 the id of one flow, each of them or
 -- NULL. $5 is the limit. Ids begin with their time, so they give the order. One more row shows that there is a next page.
-/* of queue $1 */
 SELECT json_build_object(
            'flows', coalesce(to_json((array_agg(to_json(f) ORDER BY f."flowId" DESC))[1:$5::int]), '[]'),
            'next', CASE WHEN count(*) > $5::int THEN (array_agg(f."flowId" ORDER BY f."flowId" DESC))[$5::int] END)::text

@@ -1,6 +1,5 @@
 -- Returns the partitions to which messages were written last, newest first. GET /api/v1/analytics/partition-liveness
 -- and GET /api/v1/messages use this query. $1 is the queue, or NULL for all queues.
-/* of queue $1 */
 SELECT coalesce(json_agg(json_build_object(
            'queue', w.queue,
            'partition', w.partition,

@@ -4,7 +4,6 @@
 -- messages that a search has found, their offsets in these partitions. $12 tells whether to redact the messages, and $13 is
 -- `next` of the previous page or NULL. If $14 is not NULL, each message has its payload as a text of at most $14
 -- characters. If the payloads exceed 8 MiB together, later payloads are left out, and their payloadAvailable is false.
-/* of queue $1 */
 WITH chosen AS MATERIALIZED (
     SELECT $1::text AS queue WHERE $3::text IS NULL AND $4::text IS NULL
     UNION ALL

@@ -2,7 +2,6 @@
 -- partitions. $1 is the queue, $2 the last partition on the previous page or NULL, and $3 the maximum number of
 -- partitions on the page. Returns no row if the queue does not exist. `totals` counts the messages of the listed
 -- partitions. queue_totals.sql counts those of all.
-/* of queue $1 */
 WITH listed AS MATERIALIZED (
     -- Read one partition more than the page contains, to know whether there is another page.
     SELECT * FROM queen.partition_list($1::text, after => $2::text, max_rows => $3::int + 1) WITH ORDINALITY),

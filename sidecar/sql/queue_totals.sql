@@ -1,5 +1,4 @@
 -- Returns the `totals` of queue.sql for all partitions of the queue $1, or no row if it does not exist.
-/* of queue $1 */
 WITH dead AS MATERIALIZED (
     SELECT d.partition_id, d.dead_letters FROM queen.dlq_partitions d WHERE d.queue = $1::text),
 dead_sums AS MATERIALIZED (

@@ -1,5 +1,4 @@
 -- GET /api/v1/schedules/:queue/:name/runs. $1 queue, $2 name. Returns no row for an unknown schedule.
-/* of queue $1 */
 SELECT json_build_object('runs', coalesce(json_agg(json_build_object(
            'runAt', iso_us(r.run_at),
            'messageId', r.message_id,

@@ -1,5 +1,4 @@
 -- GET /api/v1/schedules. $1 queue, or NULL. $2 tells whether to add the schedules that have ended.
-/* of queue $1 */
 SELECT left(json_build_object('schedules', coalesce(json_agg(json_build_object(
            'queue', s.queue,
            'name', s.name,

@@ -1,6 +1,5 @@
 -- GET /api/v1/timers/:queue/*timerKey: returns a scheduled message. $1 is the queue, $2 the key, and $3 tells whether to
 -- redact the message.
-/* of queue $1 */ /* of timer $2 */
 SELECT coalesce(
     (SELECT json_build_object(
                 'found', true,

@@ -1,5 +1,4 @@
 -- GET /api/v1/timers/:queue. $1 queue, $2 only keys after this one, or NULL, $3 limit.
-/* of queue $1 */
 WITH page AS MATERIALIZED (
     SELECT t.* FROM queen.timers t
      WHERE t.queue = $1::text AND t.timer_key > coalesce($2::text, '')

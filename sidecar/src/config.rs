@@ -71,7 +71,7 @@ pub struct Config {
     #[arg(long, env = "POP_MAX_TIMEOUT_MS", default_value_t = 86_400_000, value_parser = integer(0..=u64::MAX))]
     pub pop_max_timeout_ms: u64,
     /// Default start of a new consumer group: `new` skips the stored messages, `all` or any other value delivers them.
-    /// Without it, `all` in a queue with the recommended defaults, and otherwise `new`
+    /// Without it, `all` in a queue with the recommended preset, and `new` with Queen MQ's
     #[arg(long, env = "DEFAULT_SUBSCRIPTION_MODE")]
     pub default_subscription_mode: Option<String>,
     /// Maximum number of concurrent transactions that store pushes

@@ -12,8 +12,7 @@ use std::fmt::Display;
 const NO_MEMORY: &str = "no_room";
 const NO_MEMORY_RETRY_SECONDS: u16 = 1;
 
-/// SQLSTATEs and classes of errors caused by the client: invalid or too deeply nested values, and unsupported calls. A
-/// router raises `0A000` (not supported) for a call that involves several shards.
+/// SQLSTATEs and classes of errors caused by the client: invalid or too deeply nested values, and unsupported calls.
 const CLIENT_ERRORS: [&str; 4] = ["0A000", "22", "42601", "54001"];
 
 #[derive(Clone, PartialEq, Debug)]
@@ -173,12 +172,9 @@ mod tests {
 
     #[test]
     fn other_errors_are_500() {
-        for state in ["53100", "57P01", "42501", "42883"] {
+        for state in ["53100", "57P01", "42501", "42883", "55000"] {
             assert_eq!(status(state), StatusCode::INTERNAL_SERVER_ERROR, "{state}");
         }
-        let wrong_shard =
-            CallError::Refused { state: "55000".to_owned(), message: "queue belongs to shard 3".to_owned() };
-        assert_eq!(wrong_shard.status(), StatusCode::INTERNAL_SERVER_ERROR);
         assert_eq!(CallError::NoConnection.status(), StatusCode::INTERNAL_SERVER_ERROR);
     }
 }

@@ -96,7 +96,6 @@ impl LiveStatus {
             view.asked = Some(Instant::now());
         }
         let Some((sample, status)) = &view.newest else { return Err(CallError::NoConnection) };
-        sample.missing_shards.report();
         let pause = QUERY_INTERVAL.saturating_sub(view.asked.map_or(Duration::ZERO, |asked| asked.elapsed()));
         Ok(Now { status: status.clone(), failure: view.failure.clone(), next_in: pause.max(sample.time_left()) })
     }
@@ -131,10 +130,6 @@ impl View {
             },
         };
         self.failure = None;
-        // Totals of different shards give no rate.
-        if self.newest.as_ref().is_some_and(|(newest, _)| newest.missing_shards != sample.missing_shards) {
-            self.history = History::default();
-        }
         if self.newest.as_ref().is_none_or(|(newest, _)| !Arc::ptr_eq(newest, &sample)) {
             let status = Arc::new(self.history.add(&sample.result));
             self.newest = Some((sample, status));

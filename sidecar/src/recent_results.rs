@@ -3,7 +3,6 @@
 //! A request can get a cached query result only if it sends `Cache-Control: max-age=SECONDS`. Results with and without
 //! redacted payloads are cached separately, so a client never gets a result that it may not see.
 
-use crate::database::shards::MissingShards;
 use crate::database::{Param, Statement};
 use crate::error::CallError;
 use crate::http::scope::Scope;
@@ -26,7 +25,7 @@ pub struct RecentResults(Mutex<HashMap<Key, Arc<RecentResult>>>);
 
 struct RecentResult {
     began: Instant,
-    /// The result of the finished query, or `None` if it failed, found no row, lacks a shard, or is too large.
+    /// The result of the finished query, or `None` if it failed, found no row, or is too large.
     text: OnceCell<Option<String>>,
 }
 
@@ -44,10 +43,7 @@ impl RecentResults {
         let mut own = None;
         let run = async {
             let result = own.insert(query.as_mut().await).as_ref().ok()?;
-            result
-                .as_ref()
-                .filter(|text| text.len() <= MAX_RESULT_BYTES && MissingShards::reported().is_empty())
-                .cloned()
+            result.as_ref().filter(|text| text.len() <= MAX_RESULT_BYTES).cloned()
         };
         match (recent.text.get_or_init(|| run).await, own) {
             (_, Some(own)) => own,

@@ -5,7 +5,6 @@
 //! each slow query to a tenth of a CPU core in PostgreSQL, however many clients ask. Only an operator's change through
 //! this sidecar ends that time early, because whoever has saved something expects to see it.
 
-use crate::database::shards::MissingShards;
 use crate::database::{Call, CallKind, Database, Param, Statement, sql_file};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
@@ -14,20 +13,12 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedMutexGuard;
 
 /// Counts the stored messages of each queue, and the backlog of each consumer group.
 pub const COUNTS: Statement = sql_file!("sample.sql");
-/// [`COUNTS`] for an extension before 0.6.0, or a login with the single grants of that time.
-static COUNTS_WITHOUT_LATE_KEYS: LazyLock<String> = LazyLock::new(|| {
-    COUNTS.replace(
-        "* FROM queen.depths_with_keys()",
-        "d.*, 0 AS late_keys, false AS few_keys_late, b.keys AS blocked_keys, b.waiting AS blocked_waiting, b.blocked_since \
-         FROM queen.depths() d LEFT JOIN queen.blocked_groups b USING (queue, consumer_group)",
-    )
-});
 /// Returns all queues, with the size of their stored messages.
 pub const QUEUES: Statement = sql_file!("queues.sql");
 /// Returns metrics of dead letters and scheduled messages, and the time since old data was last cleaned up.
@@ -97,7 +88,6 @@ struct Newest {
 #[derive(Debug)]
 pub struct Sample {
     pub result: Value,
-    pub missing_shards: MissingShards,
     began: Instant,
     reuse_time: Duration,
 }
@@ -170,11 +160,7 @@ impl Samples {
     }
 
     fn get_since(&self, changed: Option<Instant>, key: Key) -> BoxFuture<'_, Result<Arc<Sample>, CallError>> {
-        Box::pin(async move {
-            let sample = self.reuse_or_run(changed.max(self.database.shards.changed_at()), key).await?;
-            sample.missing_shards.report();
-            Ok(sample)
-        })
+        Box::pin(self.reuse_or_run(changed, key))
     }
 
     async fn reuse_or_run(&self, changed: Option<Instant>, key: Key) -> Result<Arc<Sample>, CallError> {
@@ -217,22 +203,13 @@ impl Samples {
     ) -> Result<Arc<Sample>, CallError> {
         let began = Instant::now();
         let params: Vec<Param<'_>> = params.iter().map(|param| param as Param<'_>).collect();
-        let query = |statement: Statement| {
-            let call = Call { timeout: SAMPLE_TIMEOUT, ..Call::new(CallKind::Expensive, tenant, statement, &params) };
-            MissingShards::collect(self.database.call_with(call))
-        };
-        let (mut text, mut missing_shards) = query(statement).await;
-        let lacks_function = matches!(&text, Err(CallError::Refused { state, .. }) if state == "42501")
-            || matches!(text, Err(CallError::WrongVersion(_)));
-        if lacks_function && statement == COUNTS {
-            (text, missing_shards) = query(COUNTS_WITHOUT_LATE_KEYS.as_str()).await;
-        }
+        let call = Call { timeout: SAMPLE_TIMEOUT, ..Call::new(CallKind::Expensive, tenant, statement, &params) };
+        let text = self.database.call_with(call).await;
         let result = serde_json::from_str(&text?).map_err(|error| {
             tracing::error!(%error, "the database returned an unexpected result");
             CallError::Lost
         })?;
-        let sample =
-            Arc::new(Sample { result, missing_shards, began, reuse_time: reuse_time(statement, began.elapsed()) });
+        let sample = Arc::new(Sample { result, began, reuse_time: reuse_time(statement, began.elapsed()) });
         *newest.sample.lock() = Some(sample.clone());
         Ok(sample)
     }

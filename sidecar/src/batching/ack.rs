@@ -1,6 +1,6 @@
 //! Sends the acknowledgments of several clients to PostgreSQL in one transaction.
 
-use super::{Kind, Request, conflict_keys, shard_key};
+use super::{Kind, Request, conflict_keys};
 use crate::database::Statement;
 use crate::http::scope::Scope;
 use crate::json;
@@ -25,12 +25,7 @@ impl Ack {
     pub fn request(scope: Scope, group: &str, json: &str, items: &[AckItem]) -> Request {
         let partition = |item: &AckItem| item.partition_id.as_deref().map(str::to_ascii_lowercase);
         let conflict_keys = conflict_keys(items.iter().map(|item| (scope.tenant, group, partition(item))));
-        // A partition id that is a version 8 UUID ends with the number of its database shard; other ids mean shard 0.
-        let shard_key = shard_key(items.iter().map(|item| {
-            let id = item.partition_id.as_deref().filter(|id| id.as_bytes().get(14) == Some(&b'8'))?;
-            id.get(34..)
-        }));
         let request = format!(r#"{{"consumerGroup":{},"acknowledgments":{json}}}"#, json::string(group));
-        Request { scope, conflict_keys, shard_key, items: items.len(), json: request, _memory: None }
+        Request { scope, conflict_keys, items: items.len(), json: request, _memory: None }
     }
 }

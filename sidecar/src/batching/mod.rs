@@ -6,10 +6,9 @@
 //!
 //! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A request that waits
 //!   for a partition's lock in PostgreSQL does not block later requests for other partitions.
-//! - Unless the database is sharded, a second batch is sent concurrently only if the first has run longer than
-//!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
+//! - A second batch is sent concurrently only if the first has run longer than [`SLOW_CALL`], or if at least
+//!   [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
 //! - A batch has one tenant, and the role of at most one service.
-//! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
 //! - If PostgreSQL refuses a batch, each request is retried alone, so that only the invalid one fails. If it meets a
 //!   locked partition, it is divided by partitions, so that only the locked ones wait.
 //! - A batch is not retried if PostgreSQL may have committed it.
@@ -63,9 +62,6 @@ pub struct Request {
     /// Hashes that identify the partitions to which the request pushes, or whose messages it acknowledges. Requests for
     /// the same partition never run in concurrent database calls.
     conflict_keys: Vec<u64>,
-    /// If the database is sharded, requests with the same `shard_key` go to the same shard. `shard_key` is `None` if
-    /// the request may involve several shards.
-    shard_key: Option<u64>,
     items: usize,
     /// The messages or acknowledgments of the request as JSON values, separated by commas.
     json: String,
@@ -94,8 +90,7 @@ impl<K: Kind> Batcher<K> {
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
-            lock_waits: Arc::new(LockWaits::new(database.clone(), max_slow_calls)),
-            database,
+            lock_waits: Arc::new(LockWaits::new(database, max_slow_calls)),
             metrics,
             max_calls,
             max_slow_calls,
@@ -122,7 +117,6 @@ impl<K: Kind> Batcher<K> {
 }
 
 struct Dispatcher<K: Kind> {
-    database: Database,
     lock_waits: Arc<LockWaits>,
     metrics: Arc<Metrics>,
     max_calls: usize,
@@ -185,9 +179,7 @@ impl<K: Kind> Dispatcher<K> {
     fn next_batch(&mut self, keys_of_retries: &HashSet<u64>) -> Option<Vec<WaitingRequest<K>>> {
         let slow = self.slow_from.values().filter(|time| **time <= Instant::now()).count();
         let calls = self.slow_from.len() - slow.min(self.max_slow_calls);
-        let is_router = self.database.may_be_router();
-        // With a sharded database, send even small batches concurrently, so that one shard does not delay the others.
-        if calls >= self.max_calls || (calls > 0 && self.waiting_items < MIN_ITEMS_OF_SECOND_CALL && !is_router) {
+        if calls >= self.max_calls || (calls > 0 && self.waiting_items < MIN_ITEMS_OF_SECOND_CALL) {
             return None;
         }
         let mut batch: Vec<WaitingRequest<K>> = Vec::new();
@@ -205,10 +197,7 @@ impl<K: Kind> Dispatcher<K> {
             if position >= MAX_LOOKAHEAD || !(fits || batch.is_empty()) {
                 break;
             }
-            let must_separate = batch.first().is_some_and(|WaitingRequest { request: first, .. }| {
-                let is_same_shard = first.shard_key.is_some() && first.shard_key == request.shard_key;
-                first.scope != request.scope || (is_router && !is_same_shard)
-            });
+            let must_separate = batch.first().is_some_and(|first| first.request.scope != request.scope);
             let is_locked = |key: &u64| blocked.contains(key) || self.busy_keys.contains(key);
             if must_separate || request.conflict_keys.iter().any(is_locked) {
                 blocked.extend(&request.conflict_keys);
@@ -266,12 +255,6 @@ fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
-}
-
-/// Returns the hash of the first value if all `values` are equal, and otherwise `None`.
-fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option<u64> {
-    let first = values.next()?;
-    values.all(|value| value == first).then(|| hash(first))
 }
 
 /// Returns one hash for each distinct partition to which a request pushes, or whose messages it acknowledges.

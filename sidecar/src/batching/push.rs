@@ -1,6 +1,6 @@
 //! Sends the pushes of several clients to PostgreSQL in one transaction.
 
-use super::{Kind, Request, conflict_keys, shard_key};
+use super::{Kind, Request, conflict_keys};
 use crate::database::Statement;
 use crate::http::caller::Caller;
 use crate::json::push_string;
@@ -40,14 +40,7 @@ impl Push {
             append(&mut json, item, caller.subject.as_deref());
         }
         let conflict_keys = conflict_keys(items.iter().map(|item| (caller.tenant, &item.queue, &item.partition)));
-        Request {
-            scope: caller.scope(),
-            conflict_keys,
-            shard_key: shard_key(items.iter().map(|item| &item.queue)),
-            items: items.len(),
-            json,
-            _memory: caller.body_memory.clone(),
-        }
+        Request { scope: caller.scope(), conflict_keys, items: items.len(), json, _memory: caller.body_memory.clone() }
     }
 }
 

@@ -1,13 +1,9 @@
 //! Keeps a connection with a running statement out of the pool.
 
 use super::deadline::CANCEL_TIMEOUT;
-use super::{Database, Object, STATEMENT_TIMEOUT};
-use std::time::Duration;
+use super::{Object, STATEMENT_TIMEOUT};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
-
-/// A router cannot cancel a call to a silent shard, so its connection is given up after this time. That is no miss.
-const ROUTER_CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A database connection that cancels its running statement when dropped. If an HTTP client disconnects, its database
 /// connection counts as in use until its statement ends, so that clients cannot exceed the pool's limit by starting
@@ -15,12 +11,11 @@ const ROUTER_CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ActiveConnection {
     pub connection: Option<Object>,
     browsing: Option<OwnedSemaphorePermit>,
-    is_router: bool,
 }
 
 impl ActiveConnection {
-    pub fn new(database: &Database, connection: Object, browsing: Option<OwnedSemaphorePermit>) -> ActiveConnection {
-        ActiveConnection { connection: Some(connection), browsing, is_router: database.shards.exist() }
+    pub fn new(connection: Object, browsing: Option<OwnedSemaphorePermit>) -> ActiveConnection {
+        ActiveConnection { connection: Some(connection), browsing }
     }
 
     pub fn return_to_pool(mut self) {
@@ -36,14 +31,11 @@ impl Drop for ActiveConnection {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
         let browsing = self.browsing.take();
-        let is_router = self.is_router;
         let end = async move {
             connection.cancel().await;
             // Wait until the cancelled statement has ended: only then does PostgreSQL answer this empty query.
             let ended = connection.client.simple_query("");
-            if is_router {
-                _ = timeout(ROUTER_CANCEL_TIMEOUT, ended).await;
-            } else if connection.is_suspect() {
+            if connection.is_suspect() {
                 _ = timeout(CANCEL_TIMEOUT, ended).await;
             } else {
                 _ = connection.wait_at_most(STATEMENT_TIMEOUT, ended).await;

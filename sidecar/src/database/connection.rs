@@ -6,7 +6,6 @@
 //! driver sets `client_encoding` at the login.
 
 use super::server_session::ServerSession;
-use super::shards::MissingShards;
 use super::{Param, Target, gaps, typed};
 use crate::error::CallError;
 use deadpool_postgres::ClientWrapper;
@@ -38,9 +37,6 @@ const FORMATS: [(&str, &str); 5] = [
 const TRANSACTIONS: [(&str, &str); 2] =
     [("default_transaction_isolation", "read committed"), ("default_transaction_read_only", "off")];
 
-const NARROW_VIEWS: &str =
-    "SELECT set_config('queen_shards.queue', $1, true), set_config('queen_shards.timer_key', $2, true)";
-
 pub struct Connection {
     /// Each use needs a [deadline](super::deadline).
     pub(super) client: ClientWrapper,
@@ -53,7 +49,6 @@ pub struct Connection {
     defaults: Mutex<Defaults>,
     /// The text of the last message of level `INFO`.
     info: Arc<Mutex<Option<String>>>,
-    missing_shards: Arc<Mutex<MissingShards>>,
     gaps: Arc<Mutex<Vec<String>>>,
 }
 
@@ -94,8 +89,6 @@ impl Connection {
     ) -> Connection {
         let info = Arc::new(Mutex::new(None));
         let received = info.clone();
-        let missing_shards = Arc::<Mutex<MissingShards>>::default();
-        let missing = missing_shards.clone();
         let gaps = Arc::<Mutex<Vec<String>>>::default();
         let received_gaps = gaps.clone();
         let io_wakeups = Arc::<AtomicU64>::default();
@@ -111,7 +104,6 @@ impl Connection {
                         *received.lock() = Some(notice.message().to_owned());
                     }
                     Ok(AsyncMessage::Notice(notice)) => {
-                        missing.lock().read_notice(&notice);
                         received_gaps.lock().extend(gaps::read_notice(&notice));
                     }
                     Ok(_) => {}
@@ -133,7 +125,6 @@ impl Connection {
             misses_at_last_answer,
             defaults: Mutex::default(),
             info,
-            missing_shards,
             gaps,
         }
     }
@@ -156,27 +147,9 @@ impl Connection {
         Ok(self.wait(work(&self.client)).await??)
     }
 
-    /// Returns the shards that a router has left out of results since the last call.
-    pub fn take_missing_shards(&self) -> MissingShards {
-        std::mem::take(&mut self.missing_shards.lock())
-    }
-
     /// Returns the warnings of [`gaps`] since the last call.
     pub fn take_gaps(&self) -> Vec<String> {
         std::mem::take(&mut self.gaps.lock())
-    }
-
-    /// Limits the views of a router to what `sql` reads, until the transaction ends. They cannot see its conditions, so
-    /// it names its parameters in the comments `/* of queue $1 */` and `/* of timer $2 */`. Without these, the views
-    /// fetch all rows, and leave out a shard that is down instead of failing.
-    pub(super) async fn narrow_views(&self, sql: &str, params: &[Param<'_>]) -> Result<(), Error> {
-        let named = |comment: &str| {
-            let number: usize = sql.split_once(comment)?.1.split_once(' ')?.0.parse().ok()?;
-            params.get(number.checked_sub(1)?).copied()
-        };
-        let Some(queue) = named("/* of queue $") else { return Ok(()) };
-        let timer = named("/* of timer $").unwrap_or(&None::<String>);
-        self.client.query_typed_one(NARROW_VIEWS, &typed(&[queue, timer])).await.map(drop)
     }
 
     /// Asks for the session's defaults, and returns whether they have changed.
@@ -239,12 +212,7 @@ impl Connection {
     ) -> BoxFuture<'a, Result<Option<Row>, StatementError>> {
         Box::pin(async move {
             let values = typed(params);
-            let work = async {
-                let (narrowed, row) =
-                    tokio::join!(biased; self.narrow_views(sql, params), self.client.query_typed_opt(sql, &values));
-                narrowed.and(row)
-            };
-            self.wait(self.in_transaction(work)).await?
+            self.wait(self.in_transaction(self.client.query_typed_opt(sql, &values))).await?
         })
     }
 

@@ -4,7 +4,7 @@ use super::{Param, Statement};
 use crate::database::sql_file;
 
 pub struct Export {
-    /// The arguments `queue` to `payload` of `queen.dlq_export`.
+    /// The arguments `queue` to `payload` of `queen.dlq_export_v2`.
     filter: [Option<String>; 11],
     partition: Option<String>,
     is_redacted: bool,
@@ -15,14 +15,10 @@ pub struct Export {
 }
 
 impl Export {
+    pub const STATEMENT: Statement = sql_file!("dlq_export.sql");
+
     pub fn new(filter: [Option<String>; 11], partition: Option<String>, is_redacted: bool) -> Export {
         Export { filter, partition, is_redacted, after: Some(String::new()), records: 0 }
-    }
-
-    pub fn statement(&self) -> Statement {
-        const OF_ALL_KEYS: Statement = sql_file!("dlq_export.sql");
-        const OF_KEY: Statement = sql_file!("dlq_export_of_key.sql");
-        if self.partition.is_some() { OF_KEY } else { OF_ALL_KEYS }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -32,8 +28,7 @@ impl Export {
     /// Returns the parameters of the statement for the next page.
     pub fn params(&self) -> Vec<Param<'_>> {
         let filter = self.filter.iter().map(|value| value as Param<'_>);
-        let partition = self.partition.iter().map(|name| name as Param<'_>);
-        filter.chain([&self.is_redacted as Param<'_>, &self.after]).chain(partition).collect()
+        filter.chain([&self.is_redacted as Param<'_>, &self.after, &self.partition]).collect()
     }
 
     /// Moves past the page that the statement has returned, and returns its lines.

@@ -4,16 +4,13 @@ use crate::database::{Statement, sql_file};
 use uuid::Uuid;
 
 /// Returns a page of dead letters as JSON with the keys `total`, `records` and `next`. The statement takes the filters
-/// of `queen.dlq_list`, the pagination cursor, the page size, whether to redact payloads, and their maximum length.
+/// of `queen.dlq_list_json`, the pagination cursor, the page size, whether to redact payloads, and their maximum length.
 pub const LIST: Statement = sql_file!("dlq_list.sql");
-/// Like [`LIST`], but lists only dead letters that match a JSON path, a job type and a part of an error text.
+/// Like [`LIST`], but lists only dead letters that match a JSON path, a job type, a part of an error text and a partition.
 pub const LIST_MATCHING: Statement = sql_file!("dlq_list_matching.sql");
-/// Like [`LIST_MATCHING`], with a partition as the last parameter.
-pub const LIST_OF_KEY: Statement = sql_file!("dlq_list_of_key.sql");
-/// Groups dead letters by their error. Takes the same filters, pagination cursor and page size as [`LIST`].
+/// Groups dead letters by their error. Takes the same filters, pagination cursor and page size as [`LIST`], and
+/// then a partition.
 pub const FAILURES: Statement = sql_file!("dlq_failures.sql");
-/// Like [`FAILURES`], with a partition as the last parameter.
-pub const FAILURES_OF_KEY: Statement = sql_file!("dlq_failures_of_key.sql");
 /// Returns one dead letter without its payload, or NULL, for [`message_id`].
 pub const RECORD_WITHOUT_PAYLOAD: Statement = "SELECT queen.dlq_record_json($1::uuid, true, 0)";
 /// Returns one dead letter with its history. Its last parameter is the [`message_id`].
@@ -64,7 +61,7 @@ pub const CANCEL: Statement = "SELECT queen.dlq_cancel_plan($1, $2)::text";
 /// Returns a JSON object that tells whether a consumer group of a queue is paused. Returns no row if the consumer group
 /// does not exist.
 pub const GROUP: Statement = "SELECT json_build_object('paused', c.paused_at IS NOT NULL)::text FROM queen.consumer_groups c \
-          WHERE c.queue = $1 AND c.consumer_group = $2 /* of queue $1 */";
+          WHERE c.queue = $1 AND c.consumer_group = $2";
 /// Pauses the consumer group `$2` of the queue `$1`, with the reason `$3`. Returns false if the consumer group was
 /// already paused.
 pub const PAUSE_GROUP: Statement = "SELECT queen.pause_group($1, $2, $3)::text";
@@ -72,7 +69,7 @@ pub const PAUSE_GROUP: Statement = "SELECT queen.pause_group($1, $2, $3)::text";
 pub const RESUME_GROUP: Statement = "SELECT queen.resume_group($1, $2)::text";
 /// Returns why the encryption keys cannot be used, as a JSON string, or NULL if they can.
 pub const KEY_PROBLEM: Statement = "SELECT to_json(min(problem))::text FROM queen.key_problems()";
-pub const HAS_QUEUE: Statement = "SELECT EXISTS (SELECT FROM queen.queues WHERE queue = $1)::text /* of queue $1 */";
+pub const HAS_QUEUE: Statement = "SELECT EXISTS (SELECT FROM queen.queues WHERE queue = $1)::text";
 /// Attaches an operator's note to all dead letters whose error has the given fingerprint (a hash of its text). The
 /// parameter is the JSON body of `POST /api/v1/dlq/notes`.
 pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.fingerprint, n.note)::text \

@@ -9,10 +9,9 @@ tokio::task_local! {
     static REPORTED: RefCell<Vec<String>>;
 }
 
-/// Returns the text of such a warning, without the prefix that a router gives it.
+/// Returns the text of such a warning.
 pub(super) fn read_notice(notice: &DbError) -> Option<String> {
-    let text = (notice.code().code() == GAP_WARNING).then(|| notice.message())?;
-    Some(text.split_once("REMOTE WARNING: ").map_or(text, |(_, own)| own).to_owned())
+    (notice.code().code() == GAP_WARNING).then(|| notice.message().to_owned())
 }
 
 /// Runs a request or a command, and keeps its warnings meanwhile.

@@ -2,9 +2,9 @@
 //! `queen_sidecar`.
 
 use super::active_connection::ActiveConnection;
-use super::{Connection, Database, sql_file, versions};
+use super::versions::{self, Mismatch};
+use super::{Connection, Database, sql_file};
 use futures_util::future::BoxFuture;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tokio_postgres::Row;
@@ -28,6 +28,8 @@ pub struct DatabaseHealth {
     pub extension: Option<String>,
     /// Explains why the database is reachable but unusable, and how to fix it.
     pub problem: Option<String>,
+    /// Says that the sidecar must be replaced. It stays healthy, or an update of the extension would stop all clients.
+    pub warning: Option<String>,
 }
 
 impl DatabaseHealth {
@@ -45,7 +47,7 @@ impl DatabaseHealth {
             (.., false) => Some(READ_ONLY),
             _ => None,
         };
-        Ok(DatabaseHealth { is_connected: true, extension, problem: problem.map(str::to_owned) })
+        Ok(DatabaseHealth { is_connected: true, extension, problem: problem.map(str::to_owned), warning: None })
     }
 }
 
@@ -57,7 +59,7 @@ impl Database {
             let database = self.clone();
             let check = tokio::spawn(async move { database.check_health().await });
             let health = check.await.ok().flatten().unwrap_or_default();
-            if let Some(problem) = &health.problem {
+            if let Some(problem) = health.problem.as_ref().or(health.warning.as_ref()) {
                 self.problems.warn(problem, None);
             }
             health
@@ -67,7 +69,7 @@ impl Database {
     async fn check_health(&self) -> Option<DatabaseHealth> {
         let deadline = Instant::now() + TIMEOUT;
         let connection = timeout_at(deadline, self.try_connection(deadline)).await.ok()?.ok()?;
-        let active = ActiveConnection::new(self, connection, None);
+        let active = ActiveConnection::new(connection, None);
         let connection = active.connection.as_ref()?;
         let deadline = deadline.max(Instant::now() + MIN_ANSWER_TIME);
         let Ok(health) = timeout_at(deadline, self.read_health(connection)).await else {
@@ -86,14 +88,11 @@ impl Database {
     async fn read_health(&self, connection: &Connection) -> Option<DatabaseHealth> {
         let row = connection.query_row(QUERY, &[]).await.ok()??;
         let mut health = DatabaseHealth::from_row(&row).ok()?;
-        self.may_be_router.store(row.try_get(4).ok()?, Relaxed);
         if health.problem.is_none() {
-            health.problem = versions::mismatch(&connection.client).await;
-        }
-        if health.problem.is_none()
-            && let Ok(is_on) = versions::behaves_like_0_0_1(&connection.client).await
-        {
-            self.behaves_like_0_0_1.store(is_on, Relaxed);
+            match versions::mismatch(&connection.client).await {
+                Some(Mismatch::SidecarIsOlder(advice)) => health.warning = Some(advice),
+                other => health.problem = other.map(Mismatch::into_advice),
+            }
         }
         Some(health)
     }

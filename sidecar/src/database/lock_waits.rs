@@ -136,10 +136,6 @@ impl LockWaits {
     }
 
     async fn run_with_lock_timeout(&self, call: LockingCall<'_>, limit: Duration) -> Attempt {
-        // A router does not pass the setting on to its shards.
-        if self.database.shards.exist() {
-            return Attempt::Ended(self.run(call).await);
-        }
         let sql = format!("{} FROM set_config('lock_timeout', '{}', true)", call.sql, limit.as_millis());
         let began = Instant::now();
         match self.run_as(call, &sql).await {

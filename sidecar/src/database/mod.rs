@@ -21,7 +21,6 @@ mod param;
 mod probe;
 mod server_session;
 mod service_role;
-pub mod shards;
 mod statement;
 mod target;
 pub(crate) mod time_macros;
@@ -44,9 +43,7 @@ use deadpool::Runtime;
 use deadpool::managed::{Pool, Timeouts};
 use errors::ProblemLog;
 use futures_util::future::BoxFuture;
-use shards::Shards;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use target::CONNECT_TIMEOUT;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -90,9 +87,6 @@ pub struct Database {
     pub response_memory: Budget,
     /// Limits queries that read many rows to half of the connection pool, so that they do not delay pushes and pops.
     browsing: Arc<Semaphore>,
-    may_be_router: Arc<AtomicBool>,
-    pub shards: Arc<Shards>,
-    behaves_like_0_0_1: Arc<AtomicBool>,
     pub problems: Arc<ProblemLog>,
 }
 
@@ -141,9 +135,6 @@ impl Database {
             connection_wait: Duration::from_secs(config.database_wait_seconds),
             response_memory: Budget::new(config.answer_budget_bytes),
             browsing: Arc::new(Semaphore::new(usize::from(config.pool_size) / 2)),
-            may_be_router: Arc::new(AtomicBool::new(true)),
-            shards: Arc::default(),
-            behaves_like_0_0_1: Arc::default(),
             problems: Arc::new(ProblemLog::new(target.address())),
             target,
         })
@@ -261,11 +252,10 @@ impl Database {
     fn run<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Option<Row>, CallError>> {
         Box::pin(async move {
             let browsing = if call.kind == CallKind::Expensive { Some(self.browsing_permit().await?) } else { None };
-            let active = ActiveConnection::new(self, self.connection().await?, browsing);
+            let active = ActiveConnection::new(self.connection().await?, browsing);
             let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
             let work = Box::pin(async {
                 let result = self.execute(connection, &call).await;
-                connection.take_missing_shards().report();
                 gaps::report(connection.take_gaps());
                 let Some(error) = refusal(&result) else { return (result, None) };
                 // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
@@ -297,7 +287,7 @@ impl Database {
                 active.return_to_pool();
             }
             if let Some(mismatch) = mismatch {
-                return Err(CallError::WrongVersion(mismatch));
+                return Err(CallError::WrongVersion(mismatch.into_advice()));
             }
             match result {
                 // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
@@ -349,16 +339,9 @@ impl Database {
             }
             let set = self.prepare(connection, SETTINGS, &settings).await?;
             let work = async {
-                let narrow = async {
-                    if self.may_be_router() {
-                        Box::pin(connection.narrow_views(call.sql, call.params)).await
-                    } else {
-                        Ok(())
-                    }
-                };
-                let (set, narrowed, row) =
-                    tokio::join!(biased; set.run(connection, &settings), narrow, query.run(connection, call.params));
-                set.and(narrowed).and(row)
+                let (set, row) =
+                    tokio::join!(biased; set.run(connection, &settings), query.run(connection, call.params));
+                set.and(row)
             };
             connection.in_transaction(work).await
         })
@@ -372,23 +355,11 @@ impl Database {
         connection.client.prepare_typed_cached(sql, &types).await.map(Query::Prepared)
     }
 
-    /// Returns whether the database may be sharded, which is assumed until a health check shows that it is not.
-    pub fn may_be_router(&self) -> bool {
-        self.may_be_router.load(Relaxed)
-    }
-
-    /// Returns whether the database had the behaviour of release 0.0.1 at the last health check that it passed.
-    pub fn behaves_like_0_0_1(&self) -> bool {
-        self.behaves_like_0_0_1.load(Relaxed)
-    }
-
-    /// Checks the database until it is healthy, so that problems are logged even before the first request. Then
-    /// watches its shards, if it has any.
+    /// Checks the database until it is healthy, so that problems are logged even before the first request.
     pub async fn watch(self) {
         while !self.health().await.is_healthy() {
             tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
         }
-        shards::watch(self).await;
     }
 
     /// Returns the pool's size, its number of idle connections, and its number of waiting callers.

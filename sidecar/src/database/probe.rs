@@ -58,7 +58,7 @@ async fn look_for(session: &ServerSession, probe: &Connection) -> Result<Finding
     };
     Ok(if is_working {
         Finding::Working
-    } else if !is_same_server && (session.may_have_peers || reached.may_have_peers) {
+    } else if !is_same_server && (session.is_standby || reached.is_standby) {
         Finding::Unclear
     } else {
         Finding::Abandoned

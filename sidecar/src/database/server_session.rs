@@ -4,7 +4,7 @@ use tokio_postgres::{Client, Error};
 
 const READ_SESSION: &str = "\
     SELECT pg_catalog.pg_backend_pid(), extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text, \
-           pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen')";
+           pg_catalog.pg_is_in_recovery()";
 
 /// Where the statements of a connection run.
 #[derive(Default)]
@@ -13,8 +13,8 @@ pub struct ServerSession {
     pub pid: Option<i32>,
     /// Tells servers apart, also a standby from its primary.
     pub server_start: String,
-    /// Several standbys or routers can serve at the same time. Another primary means a failover.
-    pub may_have_peers: bool,
+    /// Several standbys can serve at the same time. Another primary means a failover.
+    pub is_standby: bool,
 }
 
 impl ServerSession {
@@ -24,7 +24,7 @@ impl ServerSession {
         Ok(ServerSession {
             pid: queen_connect::announced_process_id(client).await.filter(|announced| *announced == pid),
             server_start: row.try_get(1)?,
-            may_have_peers: row.try_get(2)?,
+            is_standby: row.try_get(2)?,
         })
     }
 }

@@ -27,7 +27,7 @@ impl Database {
         let (begun, set, limited) = tokio::join!(
             biased; client.batch_execute(&begin), set.run(connection, settings), limit.run(connection, &role)
         );
-        if let Err(error) = begun.and(set).map_err(StatementError::from).and(limited.map_err(refusal_of_limit)) {
+        if let Err(error) = begun.and(set).map_err(StatementError::from).and(limited.map_err(refusal_of_call)) {
             client.batch_execute("ROLLBACK").await?;
             return Err(error);
         }
@@ -38,24 +38,13 @@ impl Database {
     }
 }
 
-fn refusal_of_limit(error: Error) -> StatementError {
-    if error.code() != Some(&SqlState::FEATURE_NOT_SUPPORTED) {
-        return refusal_of_call(error);
-    }
-    let hint = "Use a sidecar that connects to the queue's shard.";
-    denied("permission denied: a router cannot limit a service to its queues", Some(hint))
-}
-
 /// A privilege that the sidecar's own login lacks is no fault of the client.
 fn refusal_of_call(error: Error) -> StatementError {
     match error.as_db_error() {
         Some(refusal) if *refusal.code() == SqlState::INSUFFICIENT_PRIVILEGE && !lacks_grant(refusal) => {
-            denied(refusal.message(), refusal.hint())
+            let (message, hint) = (refusal.message().to_owned(), refusal.hint().map(str::to_owned));
+            StatementError::Denied(CallError::Denied { message, hint })
         }
         _ => error.into(),
     }
-}
-
-fn denied(message: &str, hint: Option<&str>) -> StatementError {
-    StatementError::Denied(CallError::Denied { message: message.to_owned(), hint: hint.map(str::to_owned) })
 }

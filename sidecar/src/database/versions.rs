@@ -1,9 +1,8 @@
-//! Detects that the database's extension must be updated before it can serve this sidecar, and which release the database
-//! behaves like.
+//! Detects that this sidecar, the extension and its library are not of the same release.
 
 use queen_core::version::is_older;
+use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, SqlState};
-use tokio_postgres::{Client, Error};
 
 const UPDATE_COMMAND: &str = "ALTER EXTENSION queen UPDATE";
 const SIDECAR_VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -12,30 +11,36 @@ const SIDECAR_VERSION: &str = env!("CARGO_PKG_VERSION");
 const CALL_LIBRARY: &str = "SELECT queen.current_tenant()";
 const EXTENSION_VERSION: &str = "SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen'";
 
-/// Returns what to do if the library and the catalog have different versions, or if the extension is older than this
-/// sidecar. Returns `None` if the versions fit or cannot be read.
-pub async fn mismatch(client: &Client) -> Option<String> {
+/// Which part must be replaced, with the advice for the operator.
+pub enum Mismatch {
+    Database(String),
+    SidecarIsOlder(String),
+}
+
+impl Mismatch {
+    pub fn into_advice(self) -> String {
+        let (Mismatch::Database(advice) | Mismatch::SidecarIsOlder(advice)) = self;
+        advice
+    }
+}
+
+/// Returns `None` if the versions are equal or cannot be read.
+pub async fn mismatch(client: &Client) -> Option<Mismatch> {
     if let Err(error) = client.simple_query(CALL_LIBRARY).await
         && let Some(refusal) = error.as_db_error().filter(|error| is_refusal(error))
     {
-        return Some(with_hint(refusal));
+        return Some(Mismatch::Database(with_hint(refusal)));
     }
     let extension: String = client.query_typed_one(EXTENSION_VERSION, &[]).await.ok()?.try_get(0).ok()?;
-    is_older(&extension, SIDECAR_VERSION).then(|| {
-        format!(
-            "this sidecar has version {SIDECAR_VERSION}, but the database's extension queen has version {extension}: \
-             install the extension's new files, restart PostgreSQL, and run {UPDATE_COMMAND}"
-        )
-    })
-}
-
-/// Returns whether `queen.set_compatibility` has given the database the behaviour of release 0.0.1.
-pub async fn behaves_like_0_0_1(client: &Client) -> Result<bool, Error> {
-    match client.query_typed_one("SELECT queen.compatibility() IS NOT DISTINCT FROM '0.0.1'", &[]).await {
-        // The extension is older than this function.
-        Err(error) if error.code() == Some(&SqlState::UNDEFINED_FUNCTION) => Ok(false),
-        row => row?.try_get(0),
+    let versions = format!(
+        "this sidecar has version {SIDECAR_VERSION}, but the database's extension queen has version {extension}"
+    );
+    if is_older(&extension, SIDECAR_VERSION) {
+        let remedy = format!("install the extension's new files, restart PostgreSQL, and run {UPDATE_COMMAND}");
+        return Some(Mismatch::Database(format!("{versions}: {remedy}")));
     }
+    is_older(SIDECAR_VERSION, &extension)
+        .then(|| Mismatch::SidecarIsOlder(format!("{versions}: replace the sidecar with that of version {extension}")))
 }
 
 /// Returns the message and the hint of an error with which the library asks for an update.

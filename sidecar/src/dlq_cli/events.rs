@@ -1,9 +1,8 @@
 use crate::cli_flags::integer;
 use crate::database::Param;
 use crate::database::dead_letters::EVENTS;
-use crate::database::versions::behaves_like_0_0_1;
 use crate::dlq_cli::arguments::word;
-use crate::dlq_cli::filter::check_listed_names;
+use crate::dlq_cli::filter::check_names;
 use crate::dlq_cli::outcome::Outcome;
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::table;
@@ -49,8 +48,7 @@ pub struct Events {
 
 impl Events {
     pub async fn run(self, db: &Session) -> Outcome {
-        // Release 0.0.1 prints all events, the oldest first, as `--after 0` does.
-        let reads_forward = self.after.is_some() || (db.prints_json && db.client.call(behaves_like_0_0_1).await?);
+        let reads_forward = self.after.is_some();
         let records = self.records || self.record.is_some() || reads_forward;
         let (after, newest_first) = (self.after.unwrap_or(0), !reads_forward);
         let Events { queue, plan, record, limit, actor, action, .. } = &self;
@@ -60,7 +58,7 @@ impl Events {
         let found = db.call(EVENTS, &params).await?;
         let events = rows(&found, "events");
         if events.is_empty() {
-            check_listed_names(db, &self.queue, &None).await?;
+            check_names(db, &self.queue, &None).await?;
         }
         db.print_with_names(&found, || match (records, self.plan) {
             (true, _) => table("seq at actor action queue consumerGroup dlqId planId detail", events),

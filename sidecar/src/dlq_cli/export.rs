@@ -51,7 +51,7 @@ impl Export {
         let mut export = dead_letter_export::Export::new(filter.map(Clone::clone), partition.clone(), self.redacted);
         let mut output = std::io::stdout();
         while !export.has_ended() {
-            let page = match db.call_for_text(export.statement(), &export.params()).await {
+            let page = match db.call_for_text(dead_letter_export::Export::STATEMENT, &export.params()).await {
                 Ok(page) => page.unwrap_or_default(),
                 Err(failure) if export.records == 0 => {
                     let missing = check_names(db, queue, &None).await.err().filter(Failure::is_not_found);

@@ -1,7 +1,6 @@
 //! Command-line options that select dead letters.
 
 use crate::database::dead_letters::{GROUP, HAS_QUEUE};
-use crate::database::versions::behaves_like_0_0_1;
 use crate::dlq_cli::arguments::{TIME_HELP, word};
 use crate::dlq_cli::outcome::Failure;
 use crate::dlq_cli::session::Session;
@@ -108,18 +107,6 @@ pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<St
     match group {
         Some(group) => find_group(db, queue, group).await.map(drop),
         None => Ok(()),
-    }
-}
-
-/// Like [`check_names`], for a command that only reads. With the behaviour of release 0.0.1, an unknown name is only a
-/// warning, and the command prints its empty result.
-pub async fn check_listed_names(db: &Session, queue: &Option<String>, group: &Option<String>) -> Result<(), Failure> {
-    match check_names(db, queue, group).await {
-        Err(failure) if failure.is_not_found() && db.client.call(behaves_like_0_0_1).await? => {
-            failure.warn();
-            Ok(())
-        }
-        result => result,
     }
 }
 

@@ -1,9 +1,9 @@
 use crate::cli_flags::integer;
 use crate::database::Param;
-use crate::database::dead_letters::{LIST, LIST_MATCHING, LIST_OF_KEY, WHOLE_PAYLOAD};
+use crate::database::dead_letters::{LIST, LIST_MATCHING, WHOLE_PAYLOAD};
 use crate::dead_letter_json::OPAQUE;
 use crate::dlq_cli::arguments::word;
-use crate::dlq_cli::filter::{Filter, check_listed_names};
+use crate::dlq_cli::filter::{Filter, check_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{on_terminal, table};
@@ -48,7 +48,7 @@ impl List {
         self.status = self.filter.status(self.status.take());
         let mut page = self.page(db, self.after.as_deref(), self.limit).await?;
         if rows(&page, "records").is_empty() {
-            check_listed_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
+            check_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()
@@ -85,11 +85,9 @@ impl List {
         let (mut records, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
             let missing = limit - records.len() as i32;
-            let rest: [Param<'_>; 7] = [&after, &missing, &is_redacted, &WHOLE_PAYLOAD, &None::<String>, job, error];
-            let mut page = match partition {
-                Some(partition) => db.call(LIST_OF_KEY, &[filter, &rest, &[partition]].concat()).await?,
-                None => db.call(LIST_MATCHING, &[filter, &rest].concat()).await?,
-            };
+            let rest: [Param<'_>; 8] =
+                [&after, &missing, &is_redacted, &WHOLE_PAYLOAD, &None::<String>, job, error, partition];
+            let mut page = db.call(LIST_MATCHING, &[filter, &rest].concat()).await?;
             records.extend_from_slice(rows(&page, "records"));
             after = page["next"].as_str().map(str::to_owned);
             if after.is_none() || records.len() as i32 >= limit {

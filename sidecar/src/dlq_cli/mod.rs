@@ -24,7 +24,6 @@ mod time_options;
 
 use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN, SEND_REPAIR};
 use crate::database::gaps;
-use crate::database::shards::MissingShards;
 use clap::{Args, Subcommand};
 pub use outcome::{Failure, Outcome};
 pub use session::Session;
@@ -143,11 +142,7 @@ pub fn run_to_end(command: impl Future<Output = Outcome>) -> Outcome {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| Failure::failed(format!("cannot start the runtime: {e}")))?;
-    let (outcome, missing) = runtime.block_on(MissingShards::collect(gaps::collect(Box::pin(command))));
-    if !missing.is_empty() {
-        Failure::failed(format!("the result may be incomplete, because {missing}")).warn();
-    }
-    outcome
+    runtime.block_on(gaps::collect(Box::pin(command)))
 }
 
 impl Dlq {

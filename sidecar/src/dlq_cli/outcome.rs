@@ -93,10 +93,6 @@ impl From<StatementError> for Failure {
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Failure {
         let Some(db) = error.as_db_error() else { return CallError::from(error).into() };
-        // A router names the shard that it cannot reach.
-        if db.code().code() == "08001" {
-            return Failure::failed(db.message());
-        }
         if lacks_grant(db) {
             return Failure::failed(format!("{NO_ROLE} ({})", db.message()));
         }

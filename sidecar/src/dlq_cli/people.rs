@@ -1,7 +1,6 @@
 //! Names the people of a result below it. The result keeps their ids, which commands take.
 
 use crate::database::Statement;
-use crate::database::shards::MissingShards;
 use crate::dlq_cli::outcome::Outcome;
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::table;
@@ -19,8 +18,7 @@ impl Session {
         if self.prints_json || ids.is_empty() {
             return Ok(());
         }
-        // The result is complete even if a shard with names is down.
-        match MissingShards::collect(self.call(NAMES, &[&ids])).await.0 {
+        match self.call(NAMES, &[&ids]).await {
             Ok(Value::Array(people)) => self.print_exactly(&format!("\n{}", table("actor name", &people)))?,
             Ok(_) => {}
             // The command itself has succeeded.

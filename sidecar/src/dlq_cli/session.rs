@@ -1,7 +1,5 @@
 //! Connects the `queen dlq` commands to the database, and prints their output.
 
-use crate::database::dead_letters::KEY_PROBLEM;
-use crate::database::shards::MissingShards;
 use crate::database::{Connection, Param, Statement, Target, gaps};
 use crate::dead_letter_json;
 use crate::dlq_cli::outcome::{Failure, Outcome};
@@ -41,23 +39,12 @@ impl Session {
     pub async fn call_for_text(&self, statement: Statement, params: &[Param<'_>]) -> Result<Option<String>, Failure> {
         let row = self.client.query_row(statement, params).await;
         gaps::report(self.client.take_gaps()).into_iter().for_each(|warning| Failure::failed(warning).warn());
-        let missing = self.client.take_missing_shards();
-        // The keys of other shards are no part of a command's result.
-        if statement != KEY_PROBLEM {
-            missing.report();
-        }
         let Some(row) = row? else { return Ok(None) };
         Ok(row.try_get(0)?)
     }
 
     /// Prints the result of a command: as JSON if the user has passed `--json`, and otherwise as text.
     pub fn print(&self, result: &Value, text: impl FnOnce() -> String) -> Outcome {
-        let missing = MissingShards::reported();
-        if self.prints_json && result.is_object() && !missing.is_empty() {
-            let mut partial = result.clone();
-            partial["missingShards"] = serde_json::json!(missing);
-            return self.print_exactly(&dead_letter_json::write(&partial));
-        }
         self.print_exactly(&if self.prints_json { dead_letter_json::write(result) } else { visible(&text()) })
     }
 

@@ -1,6 +1,6 @@
 use crate::cli_flags::integer;
 use crate::database::dead_letters::STATS;
-use crate::dlq_cli::filter::check_listed_names;
+use crate::dlq_cli::filter::check_names;
 use crate::dlq_cli::outcome::Outcome;
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{name, short, table};
@@ -31,7 +31,7 @@ impl Stats {
     pub async fn run(self, db: &Session) -> Outcome {
         let stats = db.call(STATS, &[&self.queue, &self.group, &self.minutes]).await?;
         if rows(&stats, "groups").is_empty() {
-            check_listed_names(db, &self.queue, &self.group).await?;
+            check_names(db, &self.queue, &self.group).await?;
         }
         db.print(&stats, || describe(&stats))
     }

@@ -14,8 +14,7 @@ const CHECK_PAUSE: [Duration; 2] = [Duration::from_millis(5), Duration::from_mil
 
 const QUERY: Statement = "SELECT json_build_object('minWait', (q.options ->> 'minPopWaitTime')::int, 'pending', CASE WHEN \
           (q.options ->> 'minPopWaitTime')::int > 0 THEN (SELECT g.pending FROM queen.consumer_groups g \
-          WHERE g.queue = q.queue AND g.consumer_group = $2) END)::text FROM queen.queues q WHERE q.queue = $1 \
-          /* of queue $1 */";
+          WHERE g.queue = q.queue AND g.consumer_group = $2) END)::text FROM queen.queues q WHERE q.queue = $1";
 const MAY_CONSUME: Statement = "SELECT queen.has_privilege('consume', $1, $2, $3)::text";
 
 #[derive(Deserialize)]

@@ -18,7 +18,6 @@ mod wait_queue;
 
 pub use pop::{PopRequest, Popped, Target};
 
-use crate::database::shards::MissingShards;
 use crate::database::{Database, Statement};
 use crate::error::CallError;
 use crate::http::connection::Client;
@@ -126,7 +125,7 @@ impl Pops {
 
     /// Runs a long poll, which waits for messages until `timeout` has passed or pops are paused for maintenance.
     /// Retries the pop while PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the sidecar has no
-    /// memory for the response before the timeout. Through a router, it also fails if its last attempt has failed.
+    /// memory for the response before the timeout.
     pub async fn wait(
         self: &Arc<Self>,
         request: PopRequest,
@@ -197,7 +196,6 @@ impl Pops {
         }
         match failure {
             Some(error @ CallError::NoMemory) => Err(error),
-            Some(error) if self.database.shards.exist() => Err(error),
             _ => Ok(nothing()),
         }
     }
@@ -262,7 +260,7 @@ impl Pops {
             let bytes = permit.as_ref().map_or(SMALL, MemoryPermit::bytes);
             let began = Instant::now();
             let waited = Some(attempt.began.elapsed()).filter(|waited| *waited >= attempt.min_counted_wait);
-            let (result, missing_shards) = MissingShards::collect(request.pop(database, bytes, waited)).await;
+            let result = request.pop(database, bytes, waited).await;
             if matches!(&result, Err(CallError::Refused { state, .. }) if state == RESPONSE_TOO_LONG) {
                 // Release this pop's semaphore permits before waiting for more memory, so that other pops can run.
                 drop((call, permit));
@@ -277,7 +275,7 @@ impl Pops {
             let mut popped = result.inspect_err(|error| metrics.failed(error))?;
             let length = popped.body.as_ref().map_or(0, String::len);
             popped.memory = permit.and_then(|permit| permit.shrink_to(length));
-            return Ok(Popped { missing_shards, ..popped });
+            return Ok(popped);
         }
     }
 

@@ -61,11 +61,7 @@ pub async fn update(pops: &Pops, which: Which) {
         for queues in queues.chunks(MAX_QUEUES_PER_CALL) {
             // Ignore database errors, because every second the sidecar asks PostgreSQL again for the time at which its
             // long polls can expect messages.
-            let has_failed = update_queues(pops, tenant, queues).await.is_none();
-            // One shard that is down fails the question for all, so each long poll looks for itself.
-            if has_failed && which == Which::All && pops.database.shards.exist() {
-                queues.iter().for_each(|queue| queue.notify());
-            }
+            update_queues(pops, tenant, queues).await;
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Runs one pop in PostgreSQL, and builds the HTTP response.
 
-use crate::database::shards::MissingShards;
 use crate::database::{Database, Param, Statement};
 use crate::error::CallError;
 use crate::http::scope::Scope;
@@ -108,8 +107,6 @@ pub struct Popped {
     /// True if the pop's consumer group does not exist yet. A consumer group can still be missing after its first pop
     /// if the requested partition does not exist, or if the group's creation has not been committed yet.
     pub is_unsubscribed: bool,
-    /// The shards on which a pop by `namespace` or `task` could not look.
-    pub missing_shards: MissingShards,
 }
 
 #[derive(Deserialize, Default)]
@@ -228,7 +225,6 @@ impl PopRequest {
             memory: None,
             conflation: Some(claimed.conflation),
             is_unsubscribed: claimed.subscribed == Some(false),
-            missing_shards: MissingShards::default(),
         }
     }
 

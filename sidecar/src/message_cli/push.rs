@@ -55,8 +55,7 @@ impl Push {
             Interrupt::watch().map_err(|error| Failure::failed(format!("cannot watch for Ctrl-C: {error}")))?;
         let mut values = JsonValues::new(BufReader::new(self.open()?), MAX_VALUE_BYTES)?;
         let db = Session::open("queen push", self.database_url.as_deref(), false).await?;
-        // A router refuses `flush`, and must: it would commit each statement by itself.
-        let begin = format!("{}; SELECT queen.flush()", db.client.begin_statement());
+        let begin = db.client.begin_statement();
         db.client.call(|driver| driver.batch_execute(&begin)).await.map_err(|error| refused(error, &[]))?;
         let mut batch = Batch::default();
         let mut warnings = Warnings::default();

@@ -6,7 +6,6 @@ pub mod histogram;
 pub mod load;
 pub mod minutes;
 pub mod process;
-pub mod quantiles;
 pub mod tally;
 
 use crate::error::CallError;
@@ -15,7 +14,6 @@ use forbidden::Forbidden;
 use histogram::Histogram;
 use load::LoadHistory;
 use minutes::Minutes;
-use quantiles::NewestDurations;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -37,7 +35,6 @@ pub struct Counts {
     pub batches: AtomicU64,
     pub batch_items: AtomicU64,
     pub durations: Histogram,
-    pub newest_durations: NewestDurations,
 }
 
 impl Counts {
@@ -73,8 +70,7 @@ impl Metrics {
 
     pub fn batch(&self, operation: Operation, messages: usize, duration: Duration) {
         let counts = self.of(operation);
-        let number = counts.batches.fetch_add(1, Relaxed);
-        counts.newest_durations.set(number, duration);
+        counts.batches.fetch_add(1, Relaxed);
         counts.batch_items.fetch_add(messages as u64, Relaxed);
         counts.durations.add(duration);
     }

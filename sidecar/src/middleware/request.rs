@@ -2,7 +2,6 @@
 
 use crate::auth::{Identity, check_service_route};
 use crate::database::gaps;
-use crate::database::shards::MissingShards;
 use crate::error::{ErrorText, Problem};
 use crate::http::caller::Caller;
 use crate::http::json_body;
@@ -23,7 +22,6 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 const REQUEST_ID: &str = "x-request-id";
-const MISSING_SHARDS: &str = "x-queen-missing-shards";
 
 pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> Response {
     let began = Instant::now();
@@ -31,7 +29,7 @@ pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> 
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let remarks = Remarks::default();
     let response = match admit(&app, request, remarks.clone()).await {
-        Ok(request) => mark_partial(MissingShards::collect(gaps::collect(next.run(request))).await),
+        Ok(request) => gaps::collect(next.run(request)).await,
         Err(problem) => problem.into_response(),
     };
     let mut response = hold_memory(&app, &method, response).await;
@@ -88,20 +86,6 @@ async fn admit(app: &Shared, request: Request, remarks: Remarks) -> Result<Reque
         body_memory,
     });
     Ok(Request::from_parts(request, body.into()))
-}
-
-/// Names the shards that a response lacks. What was not found may be on one of them.
-fn mark_partial((mut response, missing): (Response, MissingShards)) -> Response {
-    if missing.is_empty() {
-        return response;
-    }
-    if response.status() == StatusCode::NOT_FOUND {
-        response = Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &missing).into_response();
-    }
-    if let Ok(numbers) = HeaderValue::try_from(missing.numbers()) {
-        response.headers_mut().insert(MISSING_SHARDS, numbers);
-    }
-    response
 }
 
 /// Counts a large response against the sidecar's memory budget for responses until the client has read it.

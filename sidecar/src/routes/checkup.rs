@@ -3,29 +3,14 @@
 use super::context::{Context, HandlerResult, ok};
 use super::system::buffer_status;
 use crate::database::{Statement, sql_file};
-use crate::error::CallError;
 use crate::state::Shared;
 use serde_json::{Value, json};
 
 const CHECKUP: Statement = sql_file!("checkup.sql");
-/// The SQLSTATE with which a router refuses a function.
-const NOT_SUPPORTED: &str = "0A000";
 const TEMPORARY_FOLDERS: [&str; 4] = ["/tmp", "/run", "/var/run", "/dev/shm"];
 
 pub async fn checkup(context: Context) -> HandlerResult {
-    let (of_database, more): (Vec<Value>, u64) = match context.read(CHECKUP, &[]).await {
-        Err(CallError::Refused { state, .. }) if state == NOT_SUPPORTED => {
-            let finding = json!({
-                "kind": "shards_not_checked",
-                "subject": "shards",
-                "harm": "A router cannot check its shards. Call queen.checkup() on each of them.",
-                "statement": null,
-                "needsRestart": false,
-            });
-            (vec![finding], 0)
-        }
-        result => result?,
-    };
+    let (of_database, more): (Vec<Value>, u64) = context.read(CHECKUP, &[]).await?;
     let findings = [of_sidecar(&context.app).await, of_database].concat();
     Ok(ok(&json!({ "findings": findings, "more": more })))
 }

@@ -7,8 +7,7 @@ use crate::http::json_body;
 use crate::http::unread_input::{Given, is_surely_slip};
 use axum::http::StatusCode;
 use bytes::Bytes;
-use queen_core::compatibility::Compatibility;
-use queen_core::defaults::{Defaults, Rule};
+use queen_core::defaults::Preset;
 use queen_core::names;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
 use queen_core::rights::Right;
@@ -16,10 +15,9 @@ use serde_json::{Map, Value, json};
 
 const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
 /// The queue's id needs its own query, because the statement that creates a queue cannot see the new row.
-const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
-const COMPATIBILITY: Statement = "SELECT release FROM queen.compatibility() release WHERE release IS NOT NULL";
-const DEFAULTS: Statement = "SELECT d ->> 'version' FROM queen.defaults($1) d WHERE d ->> 'version' IS NOT NULL";
-const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
+const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1";
+const IS_RECOMMENDED: Statement = "SELECT (queen.defaults($1) IS NOT NULL)::text";
+const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1";
 
 /// Maximum size of a configure request in bytes, kept low because parsed JSON needs 12 times the memory of its text.
 const MAX_BYTES: usize = 1 << 20;
@@ -58,7 +56,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     check_slips(&context, &queue, &change, &ignored).await?;
     // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
     // JSON field `invalid`.
-    change.apply(&QueueOptions::default(), &QueueOptions::default(), Compatibility::Current)?;
+    change.apply(&QueueOptions::default(), &QueueOptions::default())?;
     if !context.caller.may_govern {
         change = without_governance(&context, &queue, change).await?;
     }
@@ -141,24 +139,20 @@ async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &
 
 /// Returns the options that the queue will have after the change, in which one option can set another.
 async fn resulting_options(context: &Context, queue: &str, change: &Change) -> Result<Value, Problem> {
-    let defaults = default_options(queue, defaults_of(context, queue).await?)?;
+    let defaults = default_options(context, queue).await?;
     let current = match context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? {
         Some(options) => serde_json::from_str(&options).map_err(|_| CallError::Lost)?,
         None => defaults.clone(),
     };
-    let options = change.apply(&current, &defaults, Compatibility::Current)?.to_json();
+    let options = change.apply(&current, &defaults)?.to_json();
     Ok(serde_json::from_str(&options).map_err(|_| CallError::Lost)?)
 }
 
-async fn defaults_of(context: &Context, queue: &str) -> Result<Option<Defaults>, Problem> {
-    let version = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await?;
-    // A newer extension can have defaults that this sidecar does not know. They include the newest ones that it knows.
-    Ok(version.map(|version| Defaults::parse(&version).unwrap_or(Defaults::RECOMMENDED)))
-}
-
-fn default_options(queue: &str, defaults: Option<Defaults>) -> Result<QueueOptions, Problem> {
-    let Some(defaults) = defaults else { return Ok(QueueOptions::default()) };
-    Ok(defaults.of_queue(queue, &QueueOptions::default()).map_err(|_| CallError::Lost)?)
+/// Returns the options to which a reset returns, or with which this route would create the queue.
+async fn default_options(context: &Context, queue: &str) -> Result<QueueOptions, Problem> {
+    let is_recommended = context.app.database.query(context.caller.tenant, IS_RECOMMENDED, &[&queue]).await? == "true";
+    let preset = if is_recommended { Preset::Recommended } else { Preset::QueenMq };
+    Ok(preset.options(queue, &QueueOptions::default()))
 }
 
 /// A requested change of queue options, as passed to `queen.configure_json`.
@@ -169,19 +163,14 @@ struct Change {
 
 impl Change {
     /// Returns a queue's `options` with this change applied, or returns 400 with the name of an invalid option.
-    fn apply(
-        &self,
-        options: &QueueOptions,
-        defaults: &QueueOptions,
-        compatibility: Compatibility,
-    ) -> Result<QueueOptions, Problem> {
+    fn apply(&self, options: &QueueOptions, defaults: &QueueOptions) -> Result<QueueOptions, Problem> {
         let invalid = |error: OptionsError| {
             let body = json!({ "error": error.to_string(), "invalid": error.option() });
             Problem::bad_request("").with_body(body)
         };
         let mode = Mode::parse(Some(self.mode)).map_err(invalid)?;
         let changes = Value::Object(self.options.clone()).to_string();
-        compatibility.change_options(options, &changes, mode, defaults).map_err(invalid)
+        options.merge_with_defaults(&changes, mode, defaults).map_err(invalid)
     }
 }
 
@@ -193,20 +182,13 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
         // Even on a new queue, only admins may set the option `deadLetterEffect`, because it names an SQL function that
         // the sidecar will run.
-        if change
-            .apply(&QueueOptions::default(), &QueueOptions::default(), Compatibility::Current)?
-            .dead_letter_effect
-            .is_empty()
-        {
+        if change.apply(&QueueOptions::default(), &QueueOptions::default())?.dead_letter_effect.is_empty() {
             return Ok(change);
         }
         return Err(Problem::new(StatusCode::FORBIDDEN, "setting deadLetterEffect needs the role admin"));
     };
     let current: QueueOptions = serde_json::from_str(&current).map_err(|_| CallError::Lost)?;
-    let release = context.app.database.find(context.caller.tenant, COMPATIBILITY, &[]).await?;
-    let compatibility = Compatibility::of_release(release.as_deref()).map_err(|_| CallError::Lost)?;
-    let defaults = defaults_of(context, queue).await?;
-    let wanted = change.apply(&current, &default_options(queue, defaults)?, compatibility)?;
+    let wanted = change.apply(&current, &default_options(context, queue).await?)?;
     if let Some(Value::Object(changes)) = current.governance_changes(&wanted) {
         let names: Vec<&str> = changes.keys().map(String::as_str).collect();
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
@@ -217,11 +199,10 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let mut options = match change.mode {
         "merge" => change.options,
         // A default that is spelt out would count as a choice, which no worker can change.
-        _ if Rule::ChosenOptionsWin.holds_with(defaults) => {
+        _ => {
             let reset = OPTION_NAMES.iter().filter(|&&name| name != "parallel");
             reset.map(|&name| (name.to_owned(), Value::Null)).chain(change.options).collect()
         }
-        _ => serde_json::from_str(&wanted.to_json()).map_err(|_| CallError::Lost)?,
     };
     options.retain(|name, _| !GOVERNANCE_OPTIONS.contains(&name.as_str()));
     Ok(Change { options, mode: "merge" })

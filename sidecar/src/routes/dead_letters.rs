@@ -4,8 +4,7 @@ use super::context::{Context, HandlerResult, ok};
 use super::dead_letters_queen_mq::check_maintenance_mode;
 use crate::database::dead_letter_actions::{Discarding, Repairing};
 use crate::database::dead_letters::{
-    EVENTS, FAILURES, FAILURES_OF_KEY, LIST, LIST_MATCHING, LIST_OF_KEY, NOTE, RECORD, RECORD_WITHOUT_PAYLOAD, STATS,
-    message_id,
+    EVENTS, FAILURES, LIST, LIST_MATCHING, NOTE, RECORD, RECORD_WITHOUT_PAYLOAD, STATS, message_id,
 };
 use crate::database::{CallKind, Param};
 use crate::error::Problem;
@@ -56,10 +55,8 @@ pub async fn list(mut context: Context) -> HandlerResult {
     if payload.is_some() {
         warn_of_unusable_keys(&context).await;
     }
-    params.extend([&payload as Param<'_>, &job, &error]);
-    let Some(partition) = &partition else { return context.query(LIST_MATCHING, &params).await };
-    params.push(partition);
-    context.query(LIST_OF_KEY, &params).await
+    params.extend([&payload as Param<'_>, &job, &error, &partition]);
+    context.query(LIST_MATCHING, &params).await
 }
 
 /// For a request that filters by payload.
@@ -73,10 +70,9 @@ pub async fn failures(context: Context) -> HandlerResult {
     let filter = filter(&context, "group").await?;
     let limit = context.number::<i32>("limit")?.unwrap_or(50).min(MAX_FAILURES);
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
-    params.push(&limit);
-    let Some(partition) = context.text("partition") else { return context.query(FAILURES, &params).await };
-    params.push(&partition);
-    context.query(FAILURES_OF_KEY, &params).await
+    let partition = context.text("partition");
+    params.extend([&limit as Param<'_>, &partition]);
+    context.query(FAILURES, &params).await
 }
 
 pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {

@@ -9,7 +9,7 @@ const GRANTS: Statement = sql!(
        FROM (SELECT role, privilege, queue, consumer_group AS \"consumerGroup\", granted_by AS \"grantedBy\", \
                     iso_ms(granted_at) AS \"grantedAt\" \
                FROM queen.grants WHERE queue = $1 OR (right(queue, 1) = '*' AND starts_with($1, left(queue, -1))) \
-              ORDER BY 1, 2, 3, 4) g /* of queue $1 */"
+              ORDER BY 1, 2, 3, 4) g"
 );
 
 pub async fn list(context: Context, Path(queue): Path<String>) -> HandlerResult {

@@ -2,7 +2,6 @@
 
 use super::context::ok;
 use crate::database::dead_letters::KEY_PROBLEM;
-use crate::database::shards::MissingShards;
 use crate::error::Problem;
 use crate::http::tenant::Tenant;
 use crate::state::Shared;
@@ -16,7 +15,7 @@ use tokio::time::timeout;
 /// The sidecar's HTTP API is compatible with this version of the broker Queen MQ.
 const API_VERSION: &str = "1.6.0";
 
-/// A router asks all shards for their keys. One that does not answer must not delay the health check.
+/// A busy pool must not delay the health check a second time.
 const KEY_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn status() -> Response {
@@ -47,10 +46,7 @@ pub async fn health(State(app): State<Shared>) -> Response {
     }
     // Answer 200 all the same, because other queues work, and another sidecar would do no better.
     if is_healthy {
-        let mut problems = Vec::from_iter(key_problem(&app).await);
-        app.database.shards.missing().report();
-        let missing = MissingShards::reported();
-        problems.extend((!missing.is_empty()).then(|| missing.to_string()));
+        let problems: Vec<String> = key_problem(&app).await.into_iter().chain(database.warning).collect();
         if !problems.is_empty() {
             body["status"] = "degraded".into();
             body["error"] = problems.join("; ").into();

@@ -6,14 +6,13 @@ use crate::error::Problem;
 use crate::http::{ids, json_body};
 use axum::extract::Path;
 use bytes::Bytes;
+use queen_core::names;
 use serde_json::json;
 
-/// Reads one row more than `$5`, to learn whether there is a next page.
-const LIST: Statement = "SELECT json_build_object( \
-         'jobs', coalesce(json_agg(p.job ORDER BY p.n) FILTER (WHERE p.n <= $5), '[]'), \
-         'next', CASE WHEN count(*) > $5 THEN max(p.page_cursor) FILTER (WHERE p.n = $5) END)::text \
-     FROM (SELECT queen.job_json(j) AS job, j.page_cursor, row_number() OVER (ORDER BY j.page_cursor COLLATE \"C\") AS n \
-             FROM queen.jobs($1, $2, $3, $4, $5::int + 1, $6) j) p";
+/// Without a time limit, so that only the last page is short.
+const LIST: Statement = "SELECT json_build_object('jobs', p -> 'jobs', 'next', p -> 'next')::text \
+     FROM queen.list_jobs(jsonb_strip_nulls(jsonb_build_object('state', $1::text, 'queue', $2::text, 'consumerGroup', $3::text)), \
+                          $4, $5, 2147483647, $6) p";
 const COUNTS: Statement = "SELECT json_build_object('scheduled', c.scheduled, 'running', c.running, 'retrying', c.retrying, \
      'countedUpTo', 10000)::text \
      FROM queen.job_counts($1, $2) c";
@@ -24,13 +23,16 @@ const CANCEL: Statement = "SELECT to_json(queen.cancel($1, $2, $3))::text";
 const WORKERS: Statement = "SELECT json_build_object('workers', coalesce(json_agg(w), '[]'))::text \
      FROM (SELECT name, consumer_group AS \"group\", queues, library, concurrency, running, started_at AS \"startedAt\", \
                   last_seen_at AS \"lastSeenAt\", state \
-             FROM queen.workers WHERE $1::text IS NULL OR $1 = ANY (queues) ORDER BY state, name, consumer_group LIMIT 1000) w \
-     /* of queue $1 */";
+             FROM queen.workers WHERE $1::text IS NULL OR $1 = ANY (queues) ORDER BY state, name, consumer_group LIMIT 1000) w";
 /// Maximum number of jobs in a response.
 pub const MAX_LIST: i32 = 1000;
 
 pub async fn list(context: Context) -> HandlerResult {
     let [state, queue, group, after] = ["state", "queue", "group", "after"].map(|name| context.text(name));
+    if !matches!(state.as_deref(), Some("scheduled" | "running" | "retrying")) {
+        let shown = names::cut(state.as_deref().unwrap_or_default(), 64);
+        return Err(Problem::bad_request(format!("state must be scheduled, running or retrying, got {shown:?}")));
+    }
     let limit = context.limit()?.clamp(1, MAX_LIST);
     context.query(LIST, &[&state, &queue, &group, &after, &limit, &context.is_redacted()?]).await
 }

@@ -8,12 +8,12 @@ use crate::metrics::exposition::{CONTENT_TYPE, Exposition};
 use crate::metrics::minutes::this_minute;
 use crate::metrics::tally::Tally;
 use crate::metrics::{Counts, process};
-use crate::samples::{COUNTS, DLQ_METRICS, Sample};
+use crate::samples::{COUNTS, DLQ_METRICS};
 use crate::state::{App, Shared};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -60,13 +60,11 @@ pub async fn prometheus(State(app): State<Shared>, headers: HeaderMap) -> Respon
     let deadline = count_wait(&headers).map(|wait| Instant::now() + wait);
     let mut text = Exposition::default();
     write_values(&app, &mut text).await;
-    // The health check also reads the database's compatibility, on which `write_calls` depends.
     let is_up = timeout(DATABASE_TIMEOUT, app.database.health()).await.is_ok_and(|database| database.is_healthy());
     write_calls(&app, &mut text);
     write_own_queues(&app, &mut text);
     // Count stored messages only if the database is writable, because a standby's data could be outdated.
     text.value("queen_database_up", "1 if the database answers and can store messages.", u8::from(is_up));
-    write_shards(&app, &mut text);
     if is_up {
         let deadline = deadline.unwrap_or_else(|| Instant::now() + DATABASE_TIMEOUT);
         let (queues, letters, key_problem) = tokio::join!(
@@ -84,33 +82,13 @@ pub async fn prometheus(State(app): State<Shared>, headers: HeaderMap) -> Respon
             );
         }
         if let Ok(Ok(sample)) = queues {
-            write_sample(&mut text, &sample, rows(&sample.result, "metrics"));
+            text.query_result(rows(&sample.result, "metrics"));
         }
         if let Ok(Ok(sample)) = letters {
-            write_sample(&mut text, &sample, sample.result.as_array().map_or(&[], Vec::as_slice));
+            text.query_result(sample.result.as_array().map_or(&[], Vec::as_slice));
         }
     }
     ([(header::CONTENT_TYPE, CONTENT_TYPE), (header::CACHE_CONTROL, "no-cache")], text.finish()).into_response()
-}
-
-fn write_shards(app: &App, text: &mut Exposition) {
-    if app.database.shards.exist() {
-        app.database.shards.missing().report();
-        let mut metric = text.metric("queen_shard_up", "1 if the router can connect to the shard.");
-        for (shard, is_up) in app.database.shards.are_up().into_iter().enumerate() {
-            metric.value(&[("shard", &shard.to_string())], u8::from(is_up));
-        }
-    }
-}
-
-/// Leaves out the totals while a shard is missing, because a falling one would look like a recovery.
-fn write_sample(text: &mut Exposition, sample: &Sample, metrics: &[Value]) {
-    if sample.missing_shards.is_empty() {
-        return text.query_result(metrics);
-    }
-    let is_of_queue =
-        |metric: &&Value| metric["values"][0][0].as_array().into_iter().flatten().any(|label| label[0] == "queue");
-    text.query_result(&metrics.iter().filter(is_of_queue).cloned().collect::<Vec<_>>());
 }
 
 async fn write_values(app: &Shared, text: &mut Exposition) {
@@ -172,19 +150,8 @@ fn write_calls(app: &App, text: &mut Exposition) {
         let mut metric = text.metric(name, help);
         operations.iter().for_each(|(label, counts)| metric.value(&[*label], value(counts)));
     }
-    let name = "queen_batch_rtt_milliseconds";
-    if !app.database.behaves_like_0_0_1() {
-        let mut durations = text.histograms(name, "Duration of these calls.");
-        return operations.iter().for_each(|(label, counts)| durations.histogram(*label, &counts.durations));
-    }
-    let mut durations = text.metric(name, "Duration of the newest 1024 of these calls.");
-    for (label, counts) in operations {
-        for quantile in [0.5, 0.99] {
-            if let Some(ms) = counts.newest_durations.quantile_ms(quantile) {
-                durations.value(&[label, ("quantile", &quantile.to_string())], ms);
-            }
-        }
-    }
+    let mut durations = text.histograms("queen_batch_rtt_milliseconds", "Duration of these calls.");
+    operations.iter().for_each(|(label, counts)| durations.histogram(*label, &counts.durations));
 }
 
 /// Writes the metrics that this sidecar counts for each queue: waiting pops, and requests in the last full minute.

@@ -2,7 +2,6 @@
 
 use super::ack::QUEUE_MODE;
 use super::context::{Context, HandlerResult, json};
-use crate::database::dead_letters::HAS_QUEUE;
 use crate::error::Problem;
 use crate::long_poll::{PopRequest, Target};
 use crate::metrics::Operation;
@@ -64,10 +63,6 @@ async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
     if popped.messages == 0 && app.maintenance_mode.pops_paused() {
         return Ok(paused(conflation));
     }
-    popped.missing_shards.report();
-    if popped.messages == 0 && is_waiting {
-        check_shards(context, &target).await?;
-    }
     counts.messages.fetch_add(popped.messages as u64, Relaxed);
     let queue = popped.queue.as_deref().unwrap_or(target.queue());
     app.samples.note_name(caller.tenant, (queue, context.param("consumerGroup")));
@@ -75,17 +70,6 @@ async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
     let Some(body) = popped.body else { return Ok(StatusCode::NO_CONTENT.into_response()) };
     let memory = popped.memory.map(|memory| Extension(Arc::new(memory)));
     Ok((memory, json(StatusCode::OK, body)).into_response())
-}
-
-/// A long poll does not notice that a shard goes away while it waits, and must not take that for an empty queue.
-async fn check_shards(context: &Context, target: &Target) -> Result<(), Problem> {
-    let missing = context.app.database.shards.missing();
-    if matches!(target, Target::Matching { .. }) {
-        missing.report();
-    } else if !missing.is_empty() {
-        context.read::<bool>(HAS_QUEUE, &[&target.queue()]).await?;
-    }
-    Ok(())
 }
 
 fn paused(conflation: Option<bool>) -> Response {

@@ -2,6 +2,7 @@
 
 use super::context::{Context, HandlerResult, json};
 use crate::batching::Push;
+use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::caller::Caller;
 use crate::http::json_body;
@@ -13,9 +14,13 @@ use queen_core::names::{self, NameError};
 use queen_core::request::{PushItem, duplicate_warning, ignored_options, parse_http_items};
 use serde::Serialize;
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
 use uuid::Uuid;
+
+/// Unlike the functions `*_json`, `configure` gives a new queue the recommended preset.
+const CREATE_RECOMMENDED: Statement = "SELECT count(queen.configure(n.queue))::text FROM unnest($1::text[]) n(queue) \
+     WHERE NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = n.queue)";
 
 #[derive(Serialize)]
 struct Pushed<'a> {
@@ -41,6 +46,7 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
     if items.is_empty() {
         return Ok(json(StatusCode::CREATED, "[]"));
     }
+    create_queues(&context, &items).await?;
     if app.maintenance_mode.must_buffer().await {
         return buffer(&context, list, items).await;
     }
@@ -58,6 +64,19 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
         offset: Some(pushed.offset),
     });
     created(caller, list, &results.collect::<Vec<_>>())
+}
+
+/// Creates the missing queues with the recommended preset if the client asks for it, as the web console does.
+async fn create_queues(context: &Context, items: &[PushItem<'_>]) -> Result<(), Problem> {
+    match context.param("preset") {
+        None => return Ok(()),
+        Some("recommended") => {}
+        Some(_) => return Err(Problem::bad_request("preset must be \"recommended\", or be left out")),
+    }
+    // Sorted, so that concurrent requests lock the names in the same order.
+    let queues = Vec::from_iter(items.iter().map(|item| item.queue.to_string()).collect::<BTreeSet<_>>());
+    context.change(CREATE_RECOMMENDED, &[&queues]).await?;
+    Ok(())
 }
 
 /// Responds to a push of the JSON array `list`.

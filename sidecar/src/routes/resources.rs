@@ -4,7 +4,6 @@ use super::activity::per_second;
 use super::context::{Context, HandlerResult, json, ok};
 use super::counts::{self, DEPTH, QUEUE};
 use crate::database::Statement;
-use crate::database::shards::MissingShards;
 use crate::error::Problem;
 use crate::iso_time;
 use crate::json::{merge, rows};
@@ -33,8 +32,7 @@ pub async fn queues(context: Context) -> HandlerResult {
 
 pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let mut page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
-    // The shards of other queues do not matter here.
-    let queues = MissingShards::collect(context.sample(samples::QUEUES, &[])).await.0?;
+    let queues = context.sample(samples::QUEUES, &[]).await?;
     let queue = page["queue"].take();
     let stored = rows(&queues.result, "queues").iter().find(|stored| stored["id"] == queue["id"]);
     let stored = stored.unwrap_or(&Value::Null);
