@@ -1,10 +1,7 @@
 //! Schedules: one job for each time, however many workers declare them.
 
-use crate::support::{Database, Log, Process, Running, Task, log_job, wait_for};
+use crate::support::{Database, Log, Running, Task, log_job, wait_for};
 use queen_jobs::{JobError, Worker, enqueue};
-use queen_tests::defaults;
-use queen_tests::libraries::Program;
-use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -94,32 +91,4 @@ async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
     let running = Running::start(worker(), pool);
     db.session.wait_for("SELECT count(*) = 1 FROM queen.schedules WHERE job_type = 'task' AND runs_left = 2").await;
     running.stop().await;
-}
-
-/// Waits for three full minutes, so it runs only with `QUEEN_LONG=1`.
-#[tokio::test]
-async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
-    if !queen_tests::is_long() {
-        return;
-    }
-    defaults::pin_original("The workers of the libraries of 0.1.0 do not set up a queue");
-    let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../jobs/old_worker.rs"), "0.1.0");
-    let (db, cluster) = (database().await, queen_tests::shared_cluster());
-    let name = db.session.one("SELECT current_database()").await;
-    let url =
-        format!("postgres:///{name}?user=postgres&host={}&port={}", cluster.socket_dir().display(), cluster.port());
-    let mut old = Process(program.command().arg(url).spawn().unwrap());
-    db.session.wait_for("SELECT count(*) = 2 FROM queen.timers").await;
-    let new = Worker::new().state(Log::default()).handle(log_job).cron("each minute", "* * * * *", || Task { n: 1 });
-    let new = Running::start(new, db.pool.clone());
-    for _ in 0..3 {
-        sleep_until_run(&db).await;
-        // Both have stored what was due, and have declared the next two runs.
-        let are_ahead = "SELECT (SELECT count(*) = 2 AND min(deliver_at) = s.next_run_at FROM queen.timers)
-                                AND runs_left = 2 AND next_run_at > now() + '1 s' FROM queen.schedules s";
-        db.session.wait_for(are_ahead).await;
-    }
-    assert!(old.0.try_wait().unwrap().is_none(), "the old worker still runs");
-    new.stop().await;
-    assert!(count_runs(&db).await >= 3);
 }

@@ -1,11 +1,11 @@
-//! Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
+//! Workers and subscribers have safe values for what their program has not chosen.
 
 use crate::log;
 use crate::support::{DRIVERS, Database, Task};
 use queen_jobs::{
-    Client, Context, Job, JobError, Retry, Subscriber, Worker, declare, enqueue, once, publish, testing::run_all,
+    Client, Job, JobError, Options, Retry, Subscriber, Worker, declare, enqueue, enqueue_with, once, publish,
+    testing::run_all,
 };
-use queen_tests::defaults;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::future::pending;
@@ -27,7 +27,7 @@ impl Job for Own {
     const QUEUE: &'static str = "tasks";
 
     fn retry() -> Retry {
-        Retry::default()
+        Retry::exponential(5)
     }
 }
 
@@ -49,8 +49,7 @@ async fn attempts(worker: Worker, database: impl Into<queen_jobs::Database>) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
-    defaults::pin_original("a job without retries of its own");
+async fn jobs_and_handlers_without_retries_get_13_attempts() {
     let db = Database::new().await;
     let worker = || Worker::new().handle(fail::<Plain>).handle(fail::<Own>);
     let run = async |database: queen_jobs::Database| {
@@ -58,11 +57,8 @@ async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
         enqueue(&db.pool, &Own {}).await.unwrap();
         attempts(worker(), database).await
     };
-    assert_eq!(run(db.pool.clone().into()).await, [5, 5]);
-    // From 0.6 on, `Own` would inherit the attempts that it omits.
-    db.session.run(&defaults::statement("0.4")).await;
     declare(db.pool.clone(), &worker()).await.unwrap();
-    assert!(db.session.number("SELECT queen.configure('tasks') ->> 'maxDeliveries'").await >= 20);
+    assert_eq!(db.session.number("SELECT queen.configure('tasks') ->> 'maxDeliveries'").await, 20);
     for driver in DRIVERS {
         assert_eq!(run(driver.connect(&db.url).await).await, [5, 13]);
     }
@@ -71,14 +67,11 @@ async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
     publish(&db.pool, "shop", &json!({}), "7").await.unwrap();
     let subscriber = |group: &str| Subscriber::new("shop", group).on("*", fail::<Value>);
     assert_eq!(attempts(subscriber("plain").worker(), db.pool.clone()).await, [13]);
-    assert_eq!(attempts(subscriber("own").retry(Retry::default()).worker(), db.pool.clone()).await, [5]);
-
-    db.session.run("REVOKE ALL ON FUNCTION queen.defaults FROM queen_consumer").await;
-    assert_eq!(run(db.consumer_pool().await.into()).await, [5, 5]);
+    assert_eq!(attempts(subscriber("own").retry(Own::retry()).worker(), db.pool.clone()).await, [5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_the_transaction_of_a_test_a_job_has_the_attempts_of_the_database() {
+async fn in_the_transaction_of_a_test_a_job_has_13_attempts() {
     let db = Database::new().await;
     let mut client = db.pool.get().await.unwrap();
     let transaction = client.transaction().await.unwrap();
@@ -90,40 +83,33 @@ async fn in_the_transaction_of_a_test_a_job_has_the_attempts_of_the_database() {
     assert_eq!(attempts, 13);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_time_limit_of_the_database_applies_unless_the_worker_has_its_own() {
+#[tokio::test]
+async fn a_log_line_shows_a_key_only_if_it_looks_like_an_id() {
+    log::start();
     let db = Database::new().await;
-    let shorten = "ALTER FUNCTION queen.defaults RENAME TO real_defaults;
-        CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0')";
-    db.session.run(shorten).await;
-    let slow_at_first = async |_: Plain, context: Context| -> Result<(), JobError> {
-        if context.attempt() == 1 {
-            for _ in 0..10 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        }
-        Err(JobError::fatal("it has ended"))
-    };
-    for (worker, attempt) in [(Worker::new(), 2), (Worker::new().timeout(Duration::MAX), 1)] {
-        enqueue(&db.pool, &Plain {}).await.unwrap();
-        assert_eq!(attempts(worker.handle(slow_at_first), db.pool.clone()).await, [attempt]);
+    for key in ["order-7", "ada@example.com"] {
+        publish(&db.pool, "shop", &json!({}), key).await.unwrap();
+        enqueue_with(&db.pool, &Own {}, Options::default().key(key)).await.unwrap();
     }
+    attempts(Worker::new().handle(fail::<Own>), db.pool.clone()).await;
+    attempts(Subscriber::new("shop", "g").on("*", fail::<Value>).retry(Own::retry()).worker(), db.pool.clone()).await;
+    assert_eq!(log::lines_with("job is a dead letter").len(), 4);
+    assert_eq!(log::lines_with("order-7").len(), 10);
+    assert_eq!(log::lines_with("example.com"), [""; 0]);
 }
 
 #[tokio::test]
-async fn omitted_members_of_a_retry_inherit_from_the_defaults_0_6_on() {
-    for (version, expected, warnings) in [("0.5", 5, 1), ("0.6", 13, 0)] {
-        log::start();
-        defaults::pin(version, "`retriesInherit`");
-        let db = Database::new().await;
-        publish(&db.pool, "shop", &json!({}), "7").await.unwrap();
-        enqueue(&db.pool, &Own {}).await.unwrap();
-        assert_eq!(attempts(Worker::new().handle(fail::<Own>), db.pool.clone()).await, [expected]);
-
-        let retry = Retry::default().first_pause(Duration::from_secs(600));
-        let subscriber = Subscriber::new("shop", version).on("*", fail::<Value>).retry(retry);
-        assert_eq!(attempts(subscriber.worker(), db.pool.clone()).await, [expected]);
-        assert_eq!(log::lines_with("is cut to the longest pause").len(), warnings);
+async fn no_worker_starts_with_an_older_extension() {
+    let db = Database::new().await;
+    db.session.run("UPDATE pg_extension SET extversion = '0.8.0' WHERE extname = 'queen'").await;
+    let worker = || Worker::new().handle(fail::<Plain>).until_empty();
+    let mut errors = vec![declare(db.pool.clone(), &worker()).await.unwrap_err()];
+    errors.push(run_all(&db.pool, worker()).await.unwrap_err());
+    for driver in DRIVERS {
+        errors.push(worker().run_until(driver.connect(&db.url).await, pending::<()>()).await.unwrap_err());
+    }
+    for error in errors.iter().map(ToString::to_string) {
+        assert!(error.ends_with("or later, but the database has 0.8.0. Run: ALTER EXTENSION queen UPDATE"), "{error}");
     }
 }
 

@@ -4,8 +4,8 @@ use crate::support::{
     BRIEF_WAIT, DRIVERS, Database, Driver, Log, Running, SETTLED, Task, connect, log_job, url, wait_for,
 };
 use queen_jobs::{AttemptResult, Job, JobError, Worker, enqueue};
+use queen_tests::Cluster;
 use queen_tests::session::{Session, WAIT_TIMEOUT};
-use queen_tests::{Cluster, defaults};
 use serde::{Deserialize, Serialize};
 use std::future::pending;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ async fn leave_a_job_to_the_new_worker(driver: Driver) {
 
     enqueue(&db.pool, &Export {}).await.unwrap();
     db.session.run(r#"SELECT queen.push('tasks', '{"job_type": "fax", "payload": {}}')"#).await;
-    let old = worker().until_empty();
+    let old = worker().unknown_jobs_wait(BRIEF_WAIT).until_empty();
     let old_stats = old.stats();
     let old = Running::start(old, driver.connect(&db.url).await);
     wait_for("the old worker's attempt", async || old_stats.ended(AttemptResult::Deferred) > 0).await;
@@ -58,7 +58,6 @@ async fn leave_a_job_to_the_new_worker(driver: Driver) {
 
 #[tokio::test]
 async fn an_old_worker_leaves_a_job_to_the_new_one_that_knows_it() {
-    defaults::pin_original("a job that no live worker can run");
     tokio::join!(leave_a_job_to_the_new_worker(DRIVERS[0]), leave_a_job_to_the_new_worker(DRIVERS[1]));
 }
 

@@ -2,7 +2,6 @@
 
 use crate::support::{Database, Log, Running, SETTLED, Task, log_job, wait_for};
 use queen_jobs::{Context, Job, JobError, Options, Retry, State, Worker, declare, enqueue, enqueue_with};
-use queen_tests::defaults;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -70,15 +69,14 @@ async fn deferrals_of_an_ordered_job_are_no_crashes() {
 }
 
 #[tokio::test]
-async fn finished_jobs_stay_unless_the_user_chooses_a_time() {
-    defaults::pin_original("`completedRetentionSeconds`");
+async fn finished_jobs_stay_for_a_week_unless_the_user_chooses_a_time() {
     let db = Database::new().await;
     let options_after = async |worker: Worker| {
         declare(db.pool.clone(), &worker.state(Log::default()).handle(log_job)).await.unwrap();
         let options = "concat_ws(' ', options ->> 'completedRetentionSeconds', options ->> 'deadLetterTo')";
         db.session.one(&format!("SELECT {options} FROM queen.queues WHERE queue = 'tasks'")).await
     };
-    assert_eq!(options_after(Worker::new()).await, "0 .dead");
+    assert_eq!(options_after(Worker::new()).await, "604800 .dead");
     assert_eq!(options_after(Worker::new().keep_finished(Duration::from_secs(3600))).await, "3600 .dead");
     assert_eq!(options_after(Worker::new()).await, "3600 .dead");
     // For the queue, 0 would mean for ever.

@@ -343,5 +343,5 @@ async fn a_pool_without_queen_serves_the_harness_and_gives_a_worker_a_clear_erro
         enqueue(&db.pool, &Book::default()).await.unwrap();
         assert_eq!(drain(worker(driver, &plain.url).await, db.pool.clone()).await, [Retried, Dead]);
     }
-    assert_eq!(log::lines_with("with queen 0.5 or later").len(), 4);
+    assert_eq!(log::lines_with("needs a pool for the queue's own database").len(), 4);
 }

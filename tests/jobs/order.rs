@@ -2,7 +2,6 @@
 
 use crate::support::{Database, Log, Running, SETTLED, Task};
 use queen_jobs::{Context, JobError, State, Worker};
-use queen_tests::defaults;
 use std::time::Duration;
 
 async fn push(db: &Database, n: u32, partition: &str) {
@@ -39,23 +38,6 @@ async fn a_failed_job_of_an_ordered_partition_is_retried_before_the_next_one_sta
         assert_eq!(log.entries(), [(1, 1), (1, 2), (2, 1), (3, 1), (3, 2), (3, 3), (4, 1)], "parallel = {parallel}");
         assert_eq!(db.session.one("SELECT payload -> 'payload' ->> 'n' FROM queen.dlq('tasks')").await, "3");
     }
-}
-
-#[tokio::test]
-async fn jobs_are_retried_in_a_database_with_the_behaviour_of_the_first_release() {
-    defaults::pin_original("neither `CREATE EXTENSION` nor an update makes the call");
-    let db = Database::new().await;
-    db.session.run("SELECT queen.set_compatibility('0.0.1'); SET queen.default_parallel = ''").await;
-    for n in 1..=4 {
-        push(&db, n, "Default").await;
-    }
-    let log = Log::default();
-    let worker = Running::start(Worker::new().state(log.clone()).handle(fail_some), db.pool.clone());
-    db.session.wait_for(SETTLED).await;
-    worker.stop().await;
-    assert_eq!(log.sorted(), [(1, 1), (1, 2), (2, 1), (3, 1), (3, 2), (3, 3), (4, 1)]);
-    assert_eq!(db.session.one("SELECT payload -> 'payload' ->> 'n' FROM queen.dlq('tasks')").await, "3");
-    assert_eq!(db.session.one("SELECT options ->> 'parallel' FROM queen.queues WHERE queue = 'tasks'").await, "all");
 }
 
 #[tokio::test]

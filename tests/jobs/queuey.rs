@@ -155,7 +155,8 @@ async fn a_worker_of_queuey_lets_jobs_wait_that_it_cannot_run() {
     let worker = Worker::<AppQueues, _>::builder(backend).handler(Handler(Log::default())).build().await.unwrap();
     let stop = worker.handle();
     let worker = tokio::spawn(worker.run());
-    db.session.wait_for("SELECT count(*) = 3 FROM queen.jobs('retrying')").await;
+    let retrying = r#"SELECT json_array_length(queen.list_jobs('{"state": "retrying"}') -> 'jobs') = 3"#;
+    db.session.wait_for(retrying).await;
     // The wait begins at the first refusal, however old a job is.
     db.session.run("UPDATE queen.refused_job SET first_at = at - interval '2 hours' WHERE at_offset = 2").await;
     db.session.wait_for(&format!("SELECT count(*) > 0 FROM queen.dlq('{EMAILS}')")).await;

@@ -2,7 +2,6 @@
 
 use queen_connect::{Connector, Environment, Settings};
 use queen_jobs::{Job, JobError, Worker, enqueue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, json};
 use queen_tests::tcp_server::Server;
 use queen_tests::temporary::Folder;
@@ -62,7 +61,7 @@ impl Job for Count {
 async fn the_sidecar_and_a_worker_go_on_after_a_renewal() {
     // Leaked, because a sidecar needs a static cluster. The cluster's guard removes it when this process ends.
     let server: &Server = Box::leak(Box::new(Server::start_with_tls("127.66.34.1")));
-    server.cluster.psql("shop", &defaults::installation());
+    server.cluster.psql("shop", "CREATE EXTENSION queen");
     server.cluster.psql("shop", "GRANT queen_sidecar, queen_admin TO certified");
     let secret = Folder::new("renewed-secret");
     mount(server, &secret, "..1", OLD);

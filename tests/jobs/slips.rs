@@ -2,9 +2,8 @@
 
 use crate::log;
 use crate::support::{Database, Running, Task, wait_for};
-use queen_jobs::AttemptResult::{Dead, Deferred};
+use queen_jobs::AttemptResult::Dead;
 use queen_jobs::{Context, JobError, Pool, State, Worker, enqueue};
-use queen_tests::defaults;
 use sqlx::PgPool;
 use std::time::{Duration, Instant};
 
@@ -13,22 +12,17 @@ async fn forget_commit(_: Task, State(pool): State<Pool>, context: Context) -> R
 }
 
 #[tokio::test]
-async fn an_undone_completion_pauses_and_uses_an_attempt_only_with_the_new_defaults() {
-    let check = async |db: Database, result, times, dead_letters| {
-        enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
-        let worker = Worker::new().state(db.pool.clone()).handle(forget_commit);
-        let (stats, started) = (worker.stats(), Instant::now());
-        let worker = Running::start(worker, db.pool.clone());
-        wait_for("three runs", async || stats.ended(result) >= times).await;
-        assert!(started.elapsed() >= Duration::from_secs(2));
-        worker.stop().await;
-        let dead = "SELECT count(*) FROM queen.dlq('tasks') WHERE reason LIKE '%did not commit%'";
-        assert_eq!(db.session.number(dead).await, dead_letters);
-    };
-    let new = Database::new().await;
-    defaults::pin("0.4", "`undoneCompletionFails`");
-    let old = Database::new().await;
-    tokio::join!(check(old, Deferred, 3, 0), check(new, Dead, 1, 1));
+async fn an_undone_completion_pauses_and_uses_an_attempt() {
+    let db = Database::new().await;
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    let worker = Worker::new().state(db.pool.clone()).handle(forget_commit);
+    let (stats, started) = (worker.stats(), Instant::now());
+    let worker = Running::start(worker, db.pool.clone());
+    wait_for("three runs", async || stats.ended(Dead) == 1).await;
+    assert!(started.elapsed() >= Duration::from_secs(2));
+    worker.stop().await;
+    let dead = "SELECT count(*) FROM queen.dlq('tasks') WHERE reason LIKE '%did not commit%'";
+    assert_eq!(db.session.number(dead).await, 1);
 }
 
 /// Fails once. The job's number selects the connection, which is in a transaction from 4 on.

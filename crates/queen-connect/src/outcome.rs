@@ -11,13 +11,6 @@ use tokio_postgres::error::Severity;
 pub fn is_outcome_unknown(error: &Error) -> bool {
     error.as_db_error().is_none_or(|error| {
         let is_of_postgresql = error.file().is_some();
-        !is_of_postgresql
-            || error.parsed_severity() != Some(Severity::Error)
-            || reports_lost_server(error.code().code())
+        !is_of_postgresql || error.parsed_severity() != Some(Severity::Error)
     })
-}
-
-/// A router passes on the end of a shard's session as an ordinary error. With 08001, it has not reached the shard.
-fn reports_lost_server(state: &str) -> bool {
-    (state.starts_with("08") && state != "08001") || state.starts_with("57P") || state == "40003"
 }

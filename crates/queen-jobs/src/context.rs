@@ -125,8 +125,7 @@ impl Context {
         crate::common::cron::time_of_run(self.0.key.first_transaction_id())?.try_into().ok()
     }
 
-    /// Describes each event that the handler of a batch has got, in the same order. It is empty for other handlers, and
-    /// with an extension older than 0.5.
+    /// Describes each event that the handler of a batch has got, in the same order. It is empty for other handlers.
     pub fn batch(&self) -> Vec<BatchEvent> {
         let events = self.0.key.batch().iter().zip(self.first_ids()).map(|(event, first_id)| BatchEvent {
             id: event.message_id,

@@ -57,15 +57,14 @@ impl Error {
         self.code_and_hint()?.1.filter(|hint| self.is_permission_denied() && hint.contains("queen.grant("))
     }
 
-    /// Returns whether a function is forbidden to the login, missing in the database, or refused by a router.
-    pub(crate) fn lacks_function(&self) -> bool {
-        matches!(self.sqlstate().as_deref(), Some("42501" | "42883" | "3F000" | "0A000"))
-            && self.missing_grant().is_none()
+    /// Returns whether the login may not call a function, for any queue. It may have grants on single other functions.
+    pub(crate) fn is_function_forbidden(&self) -> bool {
+        self.is_permission_denied() && self.missing_grant().is_none()
     }
 
-    /// Returns whether a router has answered that it cannot reach a shard. Statements for other queues may work.
-    pub(crate) fn is_shard_lost(&self) -> bool {
-        matches!(self.sqlstate().as_deref(), Some("08001" | "08006"))
+    /// Returns whether the database lacks a function, or the whole extension.
+    pub(crate) fn is_function_missing(&self) -> bool {
+        matches!(self.sqlstate().as_deref(), Some("42883" | "3F000"))
     }
 
     /// Returns whether the server is out of reach, has no free connection, or starts or stops.

@@ -28,8 +28,8 @@ use serde::de::DeserializeOwned;
 /// Producers and workers are deployed at different times, so a worker must be able to read jobs that were enqueued
 /// earlier. Renaming the type is safe. Changing [`Self::NAME`], or adding a field without `#[serde(default)]`, turns
 /// waiting jobs into dead letters. An older worker drops a field that it does not know, and logs its name. With
-/// `#[serde(deny_unknown_fields)]` and [`Worker::unknown_jobs_wait`](crate::Worker::unknown_jobs_wait), it leaves such a job
-/// to the newer workers. A unit struct such as `struct Cleanup;` denies unknown fields, and can get fields with defaults later.
+/// `#[serde(deny_unknown_fields)]`, it leaves such a job to the newer workers, for [a while](crate::Worker::unknown_jobs_wait).
+/// A unit struct such as `struct Cleanup;` denies unknown fields, and can get fields with defaults later.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the job type in stored messages.
     const NAME: &'static str;
@@ -38,10 +38,9 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The priority of jobs without [`Options::priority`](crate::Options::priority).
     const PRIORITY: Priority = Priority::Normal;
 
-    /// Returns how often a failing job is tried, and the pauses between the attempts. Unless you implement it,
-    /// `queen.use_defaults` decides, or else [`Retry::default`].
+    /// Returns how often a failing job is tried, and the pauses between the attempts. The default is [`Retry::default`].
     fn retry() -> Retry {
-        Retry::unset()
+        Retry::default()
     }
 }
 

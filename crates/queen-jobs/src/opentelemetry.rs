@@ -10,7 +10,6 @@ use crate::values::envelope::Envelope;
 use crate::values::headers::Headers;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, Status, TraceContextExt, TraceFlags, TraceId, TraceState};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use uuid::Uuid;
@@ -20,33 +19,18 @@ const LOG_TARGET: &str = "queen_jobs::trace_context";
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";
 const NEW_TRACE: &str = "x-new-trace";
-/// The value of that header with which a producer leaves the choice to the worker, which knows its database's defaults.
+/// Stored jobs can have this value in place of `true`.
 const BY_DEFAULTS: &str = "by-defaults";
 
-static LINKS_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
-static DEFAULTS_LINK_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
-
-/// Lets each job that this process enqueues for later begin a new trace, which links to its producer (feature `opentelemetry`).
-/// A database with `queen.use_defaults` needs no such call.
-pub fn link_delayed_jobs() {
-    LINKS_DELAYED_JOBS.store(true, Relaxed);
-}
-
-/// Notes that a worker of this process has read `linkDelayedJobs`.
-pub(crate) fn defaults_link_delayed_jobs() {
-    DEFAULTS_LINK_DELAYED_JOBS.store(true, Relaxed);
-}
+/// Has no effect, because each job for later begins a new trace (feature `opentelemetry`).
+pub fn link_delayed_jobs() {}
 
 /// Begins the span of an enqueue, and adds it to the headers of the job, unless the caller has set `traceparent`.
 pub(crate) fn begin_enqueue(job_type: &str, push: &mut Push) -> Span {
     let Push { queue, headers, delay, deliver_at, .. } = push;
     let span = create_span(job_type, queue, headers);
-    if delay.or(*deliver_at).is_some_and(|time| time > 0.0) {
-        if LINKS_DELAYED_JOBS.load(Relaxed) {
-            headers.entry(NEW_TRACE.to_owned()).or_insert(true.into());
-        } else if headers.contains_key(PARENT) {
-            headers.entry(NEW_TRACE.to_owned()).or_insert(BY_DEFAULTS.into());
-        }
+    if delay.or(*deliver_at).is_some_and(|time| time > 0.0) && headers.contains_key(PARENT) {
+        headers.entry(NEW_TRACE.to_owned()).or_insert(true.into());
     }
     span
 }
@@ -78,9 +62,8 @@ pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, message: &
     let batch = message.key.batch();
     let headers = message.headers.as_ref().filter(|_| batch.is_empty());
     let producer = headers.and_then(parse);
-    let is_new = headers
-        .and_then(|headers| headers.get(NEW_TRACE))
-        .is_some_and(|wish| *wish == true || (*wish == BY_DEFAULTS && DEFAULTS_LINK_DELAYED_JOBS.load(Relaxed)));
+    let is_new =
+        headers.and_then(|headers| headers.get(NEW_TRACE)).is_some_and(|wish| *wish == true || *wish == BY_DEFAULTS);
     let parent = producer.clone().filter(|_| !is_new && job.attempt == 1 && job.deferrals == 0);
     // Fails if the program does not record traces.
     if span.set_parent(parent.map_or_else(Context::new, |one| Context::new().with_remote_span_context(one))).is_err() {

@@ -101,7 +101,6 @@ impl Backend for QueenBackend {
         for queue in queues {
             let setup = QueueSetup {
                 events: None,
-                rebuilds_refuse_gaps: false,
                 queue: &queue.name,
                 group: GROUP,
                 attempts: queue.retry.max_attempts.max(5),

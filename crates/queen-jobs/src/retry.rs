@@ -1,14 +1,10 @@
 //! How often a job is tried, and the pauses between its attempts.
 
-use std::fmt;
 use std::time::Duration;
 
 /// How often a failing job is tried, and the pauses between the attempts. The queue's options `retryLimit`, `retryDelay`
 /// and the like do not apply to jobs.
-///
-/// With `queen.use_defaults('0.7')`, a worker takes what you omit from its database: the longest pause of an exponential
-/// backoff (an hour), and the attempts of [`Retry::default`] (13). Otherwise these are 300 seconds and 5 attempts.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Retry {
     max_attempts: u32,
     first_pause: Duration,
@@ -16,25 +12,7 @@ pub struct Retry {
     factor: f64,
     jitter: f64,
     is_jitter_cut: bool,
-    are_attempts_chosen: bool,
     is_max_pause_chosen: bool,
-    /// Whether the program has made this rule, so that the database's default does not replace it.
-    is_chosen: bool,
-}
-
-// Programs may compare this text, so it gains no fields.
-impl fmt::Debug for Retry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Retry")
-            .field("max_attempts", &self.max_attempts)
-            .field("first_pause", &self.first_pause)
-            .field("max_pause", &self.max_pause)
-            .field("factor", &self.factor)
-            .field("jitter", &self.jitter)
-            .field("is_max_pause_chosen", &self.is_max_pause_chosen)
-            .field("is_chosen", &self.is_chosen)
-            .finish()
-    }
 }
 
 /// Rules are equal if they give the same attempts and pauses.
@@ -46,26 +24,24 @@ impl PartialEq for Retry {
 }
 
 impl Default for Retry {
-    /// Returns `Retry::exponential(5)`, whose attempts the defaults 0.6 replace.
+    /// Returns `Retry::exponential(13)`, which tries a job for about an hour.
     fn default() -> Self {
-        Self { are_attempts_chosen: false, ..Self::exponential(5) }
+        Self::exponential(13)
     }
 }
 
 impl Retry {
-    /// Tries a job at most `max_attempts` times, with pauses of 1, 2, 4, 8 seconds and so on, up to the longest. Each
+    /// Tries a job at most `max_attempts` times, with pauses of 1, 2, 4, 8 seconds and so on, up to an hour. Each
     /// pause varies randomly by up to 20 %, so that jobs that failed together are not retried together.
     pub const fn exponential(max_attempts: u32) -> Self {
         Self {
             max_attempts,
             first_pause: Duration::from_secs(1),
-            max_pause: Duration::from_secs(300),
+            max_pause: Duration::from_secs(3600),
             factor: 2.0,
             jitter: 0.2,
             is_jitter_cut: false,
-            are_attempts_chosen: true,
             is_max_pause_chosen: false,
-            is_chosen: true,
         }
     }
 
@@ -81,17 +57,17 @@ impl Retry {
 
     /// Sets the pause after the first attempt. It is cut to the longest pause, which [`Self::max_pause`] raises.
     pub const fn first_pause(self, pause: Duration) -> Self {
-        Self { first_pause: pause, is_chosen: true, ..self }
+        Self { first_pause: pause, ..self }
     }
 
     /// Sets the longest pause.
     pub const fn max_pause(self, pause: Duration) -> Self {
-        Self { max_pause: pause, is_max_pause_chosen: true, is_chosen: true, ..self }
+        Self { max_pause: pause, is_max_pause_chosen: true, ..self }
     }
 
     /// Sets the random part of each pause, from 0 (none) to 1. Another value is cut to that range, and the worker warns of it.
     pub const fn jitter(self, share: f64) -> Self {
-        Self { jitter: share.clamp(0.0, 1.0), is_jitter_cut: share < 0.0 || share > 1.0, is_chosen: true, ..self }
+        Self { jitter: share.clamp(0.0, 1.0), is_jitter_cut: share < 0.0 || share > 1.0, ..self }
     }
 
     /// Returns how often a job is tried, at least once.
@@ -99,26 +75,8 @@ impl Retry {
         if self.max_attempts == 0 { 1 } else { self.max_attempts }
     }
 
-    /// Returns the rule of a job type that has none of its own.
-    pub(crate) fn unset() -> Self {
-        Self { is_chosen: false, ..Self::default() }
-    }
-
-    pub(crate) fn is_chosen(&self) -> bool {
-        self.is_chosen
-    }
-
     fn is_fixed(&self) -> bool {
         self.factor == 1.0
-    }
-
-    /// Fills in what the program has omitted. A fixed pause is also the longest one.
-    pub(crate) fn inherit(self, attempts: u32, max_pause: Duration) -> Self {
-        Self {
-            max_attempts: if self.are_attempts_chosen { self.max_attempts } else { attempts },
-            max_pause: if self.is_max_pause_chosen || self.is_fixed() { self.max_pause } else { max_pause },
-            ..self
-        }
     }
 
     /// Returns the rule in the terms of a queue's options, as a dead letter shows it.
@@ -159,10 +117,10 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_the_longest_one() {
-        let retry = Retry::exponential(12).jitter(0.0);
-        let seconds: Vec<u64> = (1..12).map(|attempt| retry.pause(attempt, 0.9).as_secs()).collect();
-        assert_eq!(seconds, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
-        assert_eq!(retry.pause(u32::MAX, 0.0).as_secs(), 300);
+        let retry = Retry::exponential(15).jitter(0.0);
+        let seconds: Vec<u64> = (1..15).map(|attempt| retry.pause(attempt, 0.9).as_secs()).collect();
+        assert_eq!(seconds, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600]);
+        assert_eq!(retry.pause(u32::MAX, 0.0).as_secs(), 3600);
     }
 
     #[test]

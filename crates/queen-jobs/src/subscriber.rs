@@ -76,7 +76,7 @@ impl Subscriber {
     /// Returns a subscriber without handlers.
     pub fn new(queue: impl Into<String>, group: impl Into<String>) -> Self {
         let worker = Worker::new().queue(queue).group(group);
-        Self { worker, handlers: Vec::new(), ignored: Vec::new(), retry: Retry::unset(), settings: json!({}) }
+        Self { worker, handlers: Vec::new(), ignored: Vec::new(), retry: Retry::default(), settings: json!({}) }
     }
 
     /// Adds a handler, which gets the whole event. One that does not decode becomes a dead letter.
@@ -130,8 +130,8 @@ impl Subscriber {
         self.set("typeAt", json!(path))
     }
 
-    /// Sets where a new group starts, by default with the oldest event. With `queen.use_defaults('0.7')`, a
-    /// [rebuild](Self::rebuild_of) needs [`StartAt::Oldest`] if events are deleted. A group that exists goes on.
+    /// Sets where a new group starts, by default with the oldest event. A [rebuild](Self::rebuild_of) needs
+    /// [`StartAt::Oldest`] if events are deleted. A group that exists goes on.
     pub fn start(self, at: StartAt) -> Self {
         let name = match at {
             StartAt::Oldest => "oldest",
@@ -146,7 +146,7 @@ impl Subscriber {
     }
 
     /// Sets whether the later events of a key wait until its dead letter is replayed, repaired or discarded. Without this
-    /// call, the group keeps what it has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+    /// call, the group keeps what it has. A new ordered group has it on.
     pub fn block_on_dead_letter(self, blocks: bool) -> Self {
         self.set("blockOnDeadLetter", json!(blocks))
     }

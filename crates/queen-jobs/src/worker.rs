@@ -52,6 +52,9 @@ use std::time::Duration;
 
 /// The longest lease that the broker accepts: a week.
 const MAX_LEASE_SECONDS: u64 = 604_800;
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A stopping worker gives its jobs back before Kubernetes kills it.
+const DEFAULT_GRACE: Duration = Duration::from_secs(25);
 
 /// Takes jobs from queues, and runs their handlers.
 ///
@@ -86,15 +89,12 @@ pub struct Worker {
     on_attempt: Vec<AttemptHook>,
     on_dead_letter: Option<DeadLetterHook>,
     concurrency: usize,
-    timeout: Option<Duration>,
+    timeout: Duration,
     pub(crate) group: String,
     pub(crate) lease: Duration,
-    grace: Option<Duration>,
-    pub(crate) unknown_jobs_wait: Option<Duration>,
+    grace: Duration,
+    unknown_jobs_wait: Option<Duration>,
     stops_when_empty: bool,
-    /// Whether a completion that its handler does not commit uses an attempt.
-    undone_completion_fails: bool,
-    logs_keys: bool,
     health_file: Option<PathBuf>,
     dead_letter_copies: DeadLetterCopies,
     is_ordered: bool,
@@ -213,14 +213,12 @@ impl Worker {
             on_attempt: Vec::new(),
             on_dead_letter: None,
             concurrency: 16,
-            timeout: None,
+            timeout: DEFAULT_TIMEOUT,
             group: "__QUEUE_MODE__".to_owned(),
             lease: DEFAULT_LEASE,
-            grace: None,
+            grace: DEFAULT_GRACE,
             unknown_jobs_wait: None,
             stops_when_empty: false,
-            undone_completion_fails: false,
-            logs_keys: false,
             health_file: None,
             dead_letter_copies: DeadLetterCopies::Unchanged,
             is_ordered: false,
@@ -335,9 +333,9 @@ impl Worker {
     }
 
     /// Sets the longest time of one attempt. The worker drops the handler's future at its next `await`, and tries the
-    /// job again. The default is an hour with `queen.use_defaults`, else [`Duration::MAX`], which means no limit.
+    /// job again. The default is an hour, and [`Duration::MAX`] means no limit.
     pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout: Some(timeout), ..self }
+        Self { timeout, ..self }
     }
 
     /// Sets the consumer group. Each group runs every job of a queue. By default, all workers share one group.
@@ -352,7 +350,7 @@ impl Worker {
         Self { is_ordered: true, ..self }
     }
 
-    /// Deletes finished jobs when they are this old. Without `queen.use_defaults`, they stay by default. The time is
+    /// Deletes finished jobs when they are this old. A new queue keeps them for 7 days. The time is
     /// stored with the queue (option `completedRetentionSeconds`), so it also applies to other workers.
     pub fn keep_finished(self, time: Duration) -> Self {
         Self { keep_finished: Some(time), ..self }
@@ -366,18 +364,17 @@ impl Worker {
         Self { lease: Duration::from_secs(lease.as_secs().clamp(1, MAX_LEASE_SECONDS)), ..self }
     }
 
-    /// Sets how long running jobs may go on when the worker stops. The default is 25 seconds with `queen.use_defaults`,
-    /// else 30. Choose less than the time after which the process is killed: Kubernetes waits 30 seconds, and Docker 10.
+    /// Sets how long running jobs may go on when the worker stops. The default is 25 seconds.
+    /// Choose less than the time after which the process is killed: Kubernetes waits 30 seconds, and Docker 10.
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace: Some(grace), ..self }
+        Self { grace, ..self }
     }
 
     /// Lets jobs that this worker cannot run wait so long from their first delivery, instead of turning them into dead letters at
     /// once: jobs of unknown types, and those whose payload does not fit. Choose more than a deployment takes.
-    /// With `queen.use_defaults`, the default is 15 minutes.
+    /// The default is 15 minutes.
     ///
-    /// A job of an unknown type also waits, at any age, while another worker of the group can run it. That is so even
-    /// without this option, but not if `wait` is zero.
+    /// A job of an unknown type also waits, at any age, while another worker of the group can run it, unless `wait` is zero.
     pub fn unknown_jobs_wait(self, wait: Duration) -> Self {
         Self { unknown_jobs_wait: Some(wait), ..self }
     }
@@ -393,8 +390,8 @@ impl Worker {
     ///
     /// The file ages if the runtime is blocked, or if all worker slots are stuck: their handlers block their threads after
     /// [`Self::timeout`], or after their jobs were cancelled. It stays fresh during an outage of the database.
-    /// With the defaults 0.5, handlers that have lost their leases also count once the database answers again.
-    /// With the defaults 0.6, it also ages if ended attempts hold the whole pool of [`once`](crate::once), or if the login has
+    /// Handlers that have lost their leases also count once the database answers again.
+    /// It also ages if ended attempts hold the whole pool of [`once`](crate::once), or if the login has
     /// been refused for a minute and no job runs. It is gone while the login may not read one of the queues.
     pub fn health_file(self, path: impl Into<PathBuf>) -> Self {
         Self { health_file: Some(path.into()), ..self }
@@ -454,10 +451,12 @@ impl Worker {
     /// failover, when a standby answers.
     ///
     /// # Errors
-    /// Returns an error if the worker is configured wrongly, or if it cannot set up its queues when it starts.
+    /// Returns an error if the worker is configured wrongly, if the extension is older than this library, or if the worker cannot
+    /// set up its queues when it starts.
     pub async fn run_until<S: Future>(self, database: impl Into<Database>, stop: S) -> Result<(), Error> {
         self.check()?;
         self.log_start();
+        self.warn_of_cut_pauses();
         let _running = self.events.is_some().then(|| {
             let handlers = self.handlers.iter().map(|(name, job_type)| (*name, job_type.handler_id)).collect();
             duplicate_subscribers::register(self.all_queues().concat(), self.group.clone(), handlers)
@@ -474,7 +473,6 @@ impl Worker {
         tracing::info!("the worker runs {jobs} from the queues {queues}, in the group {group}, {concurrency} at once");
     }
 
-    /// Call it when the defaults are taken, which can raise the longest pause.
     fn warn_of_cut_pauses(&self) {
         for (name, job_type) in &self.handlers {
             if let Some(share) = job_type.retry.cut_of_jitter() {

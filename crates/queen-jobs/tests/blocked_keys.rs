@@ -24,13 +24,17 @@ async fn publish_all(backend: &MemoryBackend, events: &[(&str, &str)]) {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_events_of_a_blocked_key_stay_behind() {
-    for (blocks, done, warnings) in [(true, 2, 2), (false, 4, 0)] {
+    for (blocks, done, warnings) in [(None, 2, 2), (Some(true), 2, 2), (Some(false), 4, 0)] {
         log::start();
         let backend = MemoryBackend::new();
         let first = [("7", "bad"), ("7", "good"), ("Default", "bad"), ("Default", "good")];
         for events in [&first[..], &[("8", "good"), ("7", "good")]] {
             publish_all(&backend, events).await;
-            let worker = worker(Subscriber::new("shop", "g").block_on_dead_letter(blocks)).until_empty();
+            let mut subscriber = Subscriber::new("shop", "g");
+            if let Some(blocks) = blocks {
+                subscriber = subscriber.block_on_dead_letter(blocks);
+            }
+            let worker = worker(subscriber).until_empty();
             worker.run_until(backend.clone(), std::future::pending::<()>()).await.unwrap();
         }
         assert_eq!((backend.acked("shop").len(), backend.dead_letters("shop").len()), (done, 2));
@@ -41,7 +45,7 @@ async fn only_the_events_of_a_blocked_key_stay_behind() {
 #[tokio::test(start_paused = true)]
 async fn a_running_subscriber_logs_each_number_of_blocked_keys_once() {
     log::start();
-    let harness = Harness::start(worker(Subscriber::new("shop", "g").block_on_dead_letter(true)));
+    let harness = Harness::start(worker(Subscriber::new("shop", "g")));
     for key in ["7", "8"] {
         publish_all(&harness.backend, &[(key, "bad"), ("9", "good")]).await;
         tokio::time::sleep(Duration::from_secs(300)).await;

@@ -61,9 +61,9 @@ async fn a_job_waits_for_a_busy_worker_that_knows_it_unless_the_wait_is_zero() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_whose_arguments_do_not_fit_waits_only_if_the_worker_says_so() {
+async fn a_job_whose_arguments_do_not_fit_waits_15_minutes_unless_the_worker_chooses_a_time() {
     log::start();
-    for (worker, seconds) in [(old_worker(), 0), (old_worker().unknown_jobs_wait(MINUTE), 60)] {
+    for (worker, seconds) in [(old_worker(), 900), (old_worker().unknown_jobs_wait(MINUTE), 60)] {
         let (backend, started) = (MemoryBackend::new(), Instant::now());
         backend.publish_raw(QUEUE, r#"{"job_type": "mail", "payload": {"to": 4711}}"#).unwrap();
         worker.until_empty().run_until(backend.clone(), pending::<()>()).await.unwrap();
@@ -112,9 +112,10 @@ async fn a_message_cannot_write_lines_into_the_log() {
         0 => Err(JobError::deferred(MINUTE, job.to)),
         _ => Err(JobError::retryable(job.to)),
     };
-    Worker::new().handle(fail).until_empty().run_until(backend, pending::<()>()).await.unwrap();
+    let worker = Worker::new().handle(fail).unknown_jobs_wait(Duration::ZERO);
+    worker.until_empty().run_until(backend, pending::<()>()).await.unwrap();
     let lines = log::lines_with("forged");
-    assert_eq!(lines.len(), 7, "{lines:?}");
+    assert_eq!(lines.len(), 15, "{lines:?}");
     assert!(
         lines.iter().all(|line| line.contains(r"x\nforged\u{1b}") && !line.contains(char::is_control)),
         "{lines:?}"
@@ -130,18 +131,35 @@ async fn a_worker_logs_its_stop_and_a_first_pause_that_is_cut() {
         const QUEUE: &'static str = QUEUE;
 
         fn retry() -> Retry {
-            Retry::default().first_pause(10 * MINUTE)
+            Retry::default().first_pause(120 * MINUTE)
         }
     }
     log::start();
     let backend = MemoryBackend::new();
     enqueue(&backend, &Patient {}).await.unwrap();
-    let worker = Worker::new().handle(|_: Patient| pending::<Result<(), JobError>>()).grace(Duration::from_secs(25));
+    let worker = Worker::new().handle(|_: Patient| pending::<Result<(), JobError>>());
     worker.run_until(backend, sleep(MINUTE)).await.unwrap();
     for text in
         ["the job `patient` is cut", "the worker stops, and waits up to 25 s for 1 jobs", "the worker has stopped"]
     {
         assert_eq!(log::lines_with(text).len(), 1, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_times_out_after_an_hour_unless_the_worker_turns_that_off() {
+    let slow = async |_: Export| {
+        sleep(61 * MINUTE).await;
+        Err(JobError::fatal("it has ended"))
+    };
+    for (worker, reason) in [
+        (Worker::new(), "max attempts (13) exhausted after attempt 13: the attempt took longer than 3600s"),
+        (Worker::new().timeout(Duration::MAX), "fatal error: it has ended"),
+    ] {
+        let backend = MemoryBackend::new();
+        enqueue(&backend, &Export {}).await.unwrap();
+        worker.handle(slow).until_empty().run_until(backend.clone(), pending::<()>()).await.unwrap();
+        assert_eq!(backend.dead_letters(QUEUE)[0].1, reason);
     }
 }
 

@@ -18,6 +18,10 @@ struct SendEmail {
 impl Job for SendEmail {
     const NAME: &'static str = "send_email";
     const QUEUE: &'static str = EMAILS;
+
+    fn retry() -> queen_jobs::Retry {
+        queen_jobs::Retry::exponential(5)
+    }
 }
 
 #[derive(Clone)]

@@ -75,8 +75,8 @@ async fn hooks_see_each_enqueue_and_each_attempt() {
     let refused = enqueue_with(&backend, &Act(String::new()), Options::default().queue("closed")).await;
     assert!(matches!(refused, Err(Error::Hook(_))) && backend.pending("closed") == 0);
     let run = async || {
-        let worker = Worker::new().handle(act).timeout(Duration::from_secs(7)).until_empty();
-        worker.run_until(backend.clone(), pending::<()>()).await.unwrap();
+        let worker = Worker::new().handle(act).timeout(Duration::from_secs(7)).unknown_jobs_wait(Duration::ZERO);
+        worker.until_empty().run_until(backend.clone(), pending::<()>()).await.unwrap();
         std::mem::take(&mut *CALLS.lock().unwrap()).join(", ")
     };
     for (action, end) in [

@@ -61,7 +61,7 @@ fn each_dead_letter_is_one_event_with_only_its_own_scope() {
             event["tags"],
             json!({customer: "yes", "region": "eu", "queen.job": "bill", "queen.queue": "bills"})
         );
-        assert_eq!(event["contexts"]["queen"]["attempt"], 5);
+        assert_eq!(event["contexts"]["queen"]["attempt"], 13);
     }
     assert_ne!(events[1]["contexts"]["queen"]["id"], events[2]["contexts"]["queen"]["id"]);
 }

@@ -8,8 +8,11 @@ use opentelemetry::trace::{
 };
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use queen_jobs::testing::Harness;
-use queen_jobs::{Context, Job, JobError, PublishOptions, Subscriber, Worker, enqueue, publish_with};
+use queen_jobs::{
+    Context, Job, JobError, Options, PublishOptions, Subscriber, Worker, enqueue, enqueue_with, publish_with,
+};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tracing::Instrument;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::layer::SubscriberExt;
@@ -96,6 +99,25 @@ async fn a_batch_links_to_each_event_and_has_no_parent() {
     assert_eq!(batch.parent_span_id, SpanId::INVALID);
     assert_eq!(Vec::from_iter(batch.links.iter().map(|link| link.span_context.trace_id())), traces);
     assert!(batch.attributes.contains(&opentelemetry::KeyValue::new("messaging.batch.message_count", 3)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_for_later_begins_a_new_trace_also_with_the_stored_header_by_defaults() {
+    let exporter = InMemorySpanExporter::default();
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
+    let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+
+    let h = Harness::start(Worker::new().handle(async |_: Greet| Ok(())));
+    let later = Options::default().after(Duration::from_secs(1));
+    for options in [later, Options::default().header("x-new-trace", "by-defaults")] {
+        enqueue_with(&h.backend, &Greet {}, options).await.unwrap();
+    }
+    h.wait_for("the jobs", || h.backend.acked("greetings").len() == 2).await;
+
+    let spans = exporter.get_finished_spans().unwrap();
+    let attempts = spans.iter().filter(|span| span.name == "process greetings");
+    assert_eq!(Vec::from_iter(attempts.map(|span| (span.parent_span_id, span.links.len()))), [(SpanId::INVALID, 1); 2]);
 }
 
 #[test]

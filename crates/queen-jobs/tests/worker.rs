@@ -100,8 +100,8 @@ async fn a_handler_can_be_called_by_itself() {
         if context.is_last_attempt() { Err(JobError::fatal("too late")) } else { Ok(()) }
     }
     let job = || Greet { name: "Ada".into() };
-    assert!(last_chance(job(), Context::for_test::<Greet>(4)).await.is_ok());
-    assert!(matches!(last_chance(job(), Context::for_test::<Greet>(5)).await, Err(JobError::Fatal(_))));
+    assert!(last_chance(job(), Context::for_test::<Greet>(12)).await.is_ok());
+    assert!(matches!(last_chance(job(), Context::for_test::<Greet>(13)).await, Err(JobError::Fatal(_))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -269,7 +269,7 @@ async fn panics_outside_of_the_handlers_future_are_failures() {
         enqueue(&h.backend, &Greet { name: name.into() }).await.unwrap();
         h.wait_for(text, || h.backend.dead_letters("greetings").len() > n).await;
         let (job, reason) = &h.backend.dead_letters("greetings")[n];
-        assert_eq!(job.attempt, 5);
-        assert!(reason.contains("attempt 5: panic: ") && reason.contains(text), "{reason}");
+        assert_eq!(job.attempt, 13);
+        assert!(reason.contains("attempt 13: panic: ") && reason.contains(text), "{reason}");
     }
 }

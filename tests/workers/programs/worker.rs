@@ -44,8 +44,6 @@ struct Settings {
     #[serde(default)]
     trace: bool,
     #[serde(default)]
-    link: bool,
-    #[serde(default)]
     sentry: bool,
     #[serde(default)]
     enqueue: Vec<String>,
@@ -233,9 +231,6 @@ pub fn main() -> ! {
     let provider = SETTINGS
         .trace
         .then(|| SdkTracerProvider::builder().with_simple_exporter(Lines(SETTINGS.folder.join("spans"))).build());
-    if SETTINGS.link {
-        queen_jobs::link_delayed_jobs();
-    }
     if SETTINGS.sentry {
         Lines(SETTINGS.folder.join("reports")).take_reports();
     }

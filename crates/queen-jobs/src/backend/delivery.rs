@@ -1,6 +1,7 @@
 //! A message that a worker has taken, and what the worker shares with its handler.
 
 use crate::common::lock;
+use crate::common::log::may_show_key;
 use crate::errors::Error;
 use crate::values::envelope::Origin;
 use crate::values::headers::{Headers, deserialize_headers};
@@ -70,12 +71,10 @@ impl MessageKey {
             .unwrap_or(self.message_id)
     }
 
-    /// Returns the shortened key. A batch can have several, so it has none here.
-    pub fn key_for_log(&self) -> Option<String> {
-        const MAX_CHARS: usize = 100;
-        let key = self.event.as_ref().map(|event| &event.key).or(self.partition.as_ref());
-        let key = key.filter(|key| *key != "Default" && self.others().is_empty())?;
-        Some(key.char_indices().nth(MAX_CHARS).map_or_else(|| key.clone(), |(end, _)| format!("{}...", &key[..end])))
+    /// Returns the key, if a log may show it. A batch can have several, so it has none here.
+    pub fn key_for_log(&self) -> Option<&str> {
+        let key = self.event.as_ref().map(|event| &event.key).or(self.partition.as_ref())?;
+        (self.others().is_empty() && may_show_key(key)).then_some(key)
     }
 
     /// Returns the events that the handler of a batch gets.
@@ -103,7 +102,7 @@ pub(crate) struct EventLease {
     pub problem: Option<String>,
     pub ids: Vec<Uuid>,
     pub others: Vec<OtherEvent>,
-    /// Only for the handler of a batch, and only from queen 0.5 on.
+    /// Only for the handler of a batch.
     #[serde(default)]
     pub events: Vec<LeasedEvent>,
     #[serde(default)]

@@ -1,7 +1,6 @@
 //! What producers, workers and handlers ask of the broker. [`crate::MemoryBackend`] answers in memory, and
 //! `worker::statements` with SQL. A `Context` needs these types too, so they stand outside of `worker`.
 
-pub(crate) mod defaults;
 pub(crate) mod delivery;
 pub(crate) mod driver;
 pub(crate) mod innermost_cause;
@@ -11,7 +10,6 @@ pub(crate) mod settlement;
 pub(crate) mod statement;
 
 use crate::errors::Error;
-use defaults::Defaults;
 use delivery::{Delivered, Leased, MessageKey};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -125,9 +123,9 @@ pub(crate) trait Backend: Send + Sync {
     }
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
-    /// Returns the original defaults if the database has no others, or does not tell them to this login.
-    fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
-        Box::pin(async { Ok(Defaults::default()) })
+    /// Fails if the extension is too old for this library.
+    fn check_version(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
     }
     /// Creates the queue if it does not exist, and sets its options.
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>>;
@@ -226,7 +224,6 @@ pub(crate) struct QueueSetup<'a> {
     pub rate: Option<Rate>,
     /// The settings of a subscriber, which replace all others but `attempts`.
     pub events: Option<&'a serde_json::Value>,
-    pub rebuilds_refuse_gaps: bool,
 }
 
 impl QueueSetup<'_> {
@@ -235,7 +232,7 @@ impl QueueSetup<'_> {
         let positive = |number: u64| number.clamp(1, i32::MAX as u64);
         if let Some(mut settings) = self.events.cloned() {
             settings["attempts"] = positive(self.attempts.into()).into();
-            if self.rebuilds_refuse_gaps && settings.get("rebuildOf").is_some() {
+            if settings.get("rebuildOf").is_some() {
                 settings["refuseGap"] = true.into();
             }
             return settings;
@@ -279,6 +276,9 @@ pub(crate) fn broken(error: serde_json::Error) -> Error {
     Error::Database(format!("a result of queen has an unknown form: {error}").into())
 }
 
+/// What `queen.refuse_job` takes if the user has not chosen a wait.
+const UNKNOWN_JOBS_WAIT: Duration = Duration::from_secs(900);
+
 /// A job that `worker` cannot run.
 #[derive(Clone, Copy)]
 pub(crate) struct Refusal<'a> {
@@ -289,6 +289,13 @@ pub(crate) struct Refusal<'a> {
     pub worker: &'a str,
     /// `None` if the user has not chosen a time.
     pub wait: Option<Duration>,
+}
+
+impl Refusal<'_> {
+    /// Returns the wait where no database decides it.
+    pub fn wait_or_default(&self) -> Duration {
+        self.wait.unwrap_or(UNKNOWN_JOBS_WAIT)
+    }
 }
 
 /// What a worker reports about itself.

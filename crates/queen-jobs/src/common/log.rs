@@ -1,4 +1,4 @@
-//! Keeps the text of messages from forging or flooding the log.
+//! Keeps the text of messages from forging or flooding the log, and personal keys out of it.
 //!
 //! Users filter lines by their `target`, so a released one never changes. Where it is not the module's path, the module
 //! has a `LOG_TARGET`.
@@ -9,6 +9,26 @@ use std::fmt::{self, Display, Formatter, Write};
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
+
+/// Phone and card numbers are longer.
+const MAX_KEY_DIGITS: usize = 9;
+const MAX_KEY_LETTERS: usize = 20;
+
+/// Returns whether a key looks like an id: a UUID, or a short number after an optional word, as in `order-7`. Any other key
+/// may be personal data. `vectors/logged_keys.json` holds all libraries to the same answers.
+pub(crate) fn may_show_key(key: &str) -> bool {
+    let is_run_of = |text: &str, max: usize, fits: fn(&u8) -> bool| {
+        (1..=max).contains(&text.len()) && text.as_bytes().iter().all(fits)
+    };
+    let number = match key.split_once(['-', '_', ':']) {
+        Some((word, rest)) if is_run_of(word, MAX_KEY_LETTERS, u8::is_ascii_alphabetic) => rest,
+        _ => key,
+    };
+    is_run_of(number, MAX_KEY_DIGITS, u8::is_ascii_digit)
+        || (key.len() == Hyphenated::LENGTH && Uuid::try_parse(key).is_ok())
+}
 
 /// Writes a text with its control characters and line separators escaped.
 pub(crate) struct Escaped<'a>(pub &'a str);
@@ -53,5 +73,19 @@ impl Throttle {
             *last = Some(Instant::now());
         }
         is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    #[test]
+    fn a_log_shows_only_keys_that_look_like_ids() {
+        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/vectors/logged_keys.json")).unwrap();
+        for row in serde_json::from_str::<Vec<Value>>(&text).unwrap() {
+            assert_eq!(row["shown"], may_show_key(row["key"].as_str().unwrap()), "{row}");
+        }
     }
 }

@@ -64,14 +64,14 @@ impl BlockedKeys {
         format!("the group `{}` has {keys} blocked {noun} in the queue `{queue}`", self.group)
     }
 
-    /// Forgets a queue for which the database refuses the function.
+    /// Forgets a queue if the login may not count its keys.
     async fn count(&mut self, broker: &dyn Backend) -> Vec<(String, u64)> {
         let mut counts = Vec::new();
         let queues: Vec<String> = self.logged.keys().cloned().collect();
         for queue in queues {
             match broker.count_blocked_keys(&queue, &self.group).await {
                 Ok(keys) => counts.push((queue, keys)),
-                Err(error) if error.lacks_function() => _ = self.logged.remove(&queue),
+                Err(error) if error.is_function_forbidden() => _ = self.logged.remove(&queue),
                 Err(error) => {
                     info!(target: LOG_TARGET, "cannot count the blocked keys of the queue `{queue}`: {}", error.for_log())
                 }

@@ -80,10 +80,8 @@ impl EventPops {
     }
 }
 
-/// The longest pause with the default `gatherEvents`.
+/// The longest pause.
 const GATHER_TIME: Duration = Duration::from_millis(10);
-/// Without that default, the time that a handler gets to end if its key has more events.
-const HANDLER_TIME: Duration = Duration::from_millis(1);
 /// Older events are a backlog, of which some limit lets only a few through. A pause would slow it down.
 const MAX_STREAM_AGE_MS: u64 = 100;
 
@@ -95,26 +93,21 @@ pub(crate) enum Next {
 }
 
 /// Saves the statement that waits for events, if more are about to come.
+#[derive(Default)]
 pub(crate) struct Pace {
-    gathers_events: bool,
     /// The end of the running pause, and what follows it.
     pause: Option<(Instant, Next)>,
     after_handler: Option<Next>,
 }
 
 impl Pace {
-    pub fn new(gathers_events: bool) -> Self {
-        Self { gathers_events, pause: None, after_handler: None }
-    }
-
     /// Begins a pause if the result of a pop says that more events are about to come.
     pub fn note_taken(&mut self, taken: &[Delivered], slots: usize) {
         let events: usize = taken.iter().filter_map(|one| one.key.event.as_ref()).map(|lease| lease.ids.len()).sum();
         let are_new = taken.iter().all(|one| one.now_ms.saturating_sub(one.stored_at_ms) < MAX_STREAM_AGE_MS);
-        let is_stream = self.gathers_events && are_new && events > 1;
+        let is_stream = are_new && events > 1;
         if taken.len() < slots && (is_stream || taken.iter().any(|one| one.key.has_more())) {
-            let time = if self.gathers_events { GATHER_TIME } else { HANDLER_TIME };
-            self.pause = Some((Instant::now() + time, if is_stream { Next::Pop } else { Next::Wait }));
+            self.pause = Some((Instant::now() + GATHER_TIME, if is_stream { Next::Pop } else { Next::Wait }));
             self.after_handler = None;
         }
     }

@@ -40,10 +40,10 @@ use std::sync::atomic::AtomicBool;
 /// - An error, a deferral, the time limit and a lost lease roll the work back, and end a statement that still runs.
 /// - A handler that ends the transaction itself gets a dead letter with the code `committed_early`. Savepoints are fine.
 /// - Waiting for a connection uses no attempt, and none of [`Worker::timeout`](crate::Worker::timeout).
-/// - With the defaults 0.6, all handlers of a pool leave one of its connections free, if its size is known and above 1.
+/// - All handlers of a pool leave one of its connections free, if its size is known and above 1.
 /// - With [`Worker::handle_with_result`](crate::Worker::handle_with_result), the transaction also stores the result.
 ///
-/// The pool must lead to the database of the queue, which needs queen 0.5 or later.
+/// The pool must lead to the database of the queue.
 pub fn once<P: OncePool, F>(pool: P, handler: F) -> Once<P::Connection, F> {
     Once {
         pool: Pool::of(pool.into_source()),

@@ -153,13 +153,14 @@ impl Pool {
         pool
     }
 
-    fn limit(&self, spare: usize) -> Option<usize> {
-        self.source.max_size().map(|size| size.saturating_sub(spare).max(1))
+    /// The handlers leave one connection free, so that they can also read through their pool.
+    fn limit(&self) -> Option<usize> {
+        self.source.max_size().map(|size| size.saturating_sub(1).max(1))
     }
 
-    async fn take_turn(&self, spare: usize) {
+    async fn take_turn(&self) {
         let _first_in_line = self.line.lock().await;
-        while self.limit(spare).is_some_and(|limit| self.turns.load(SeqCst) >= limit) {
+        while self.limit().is_some_and(|limit| self.turns.load(SeqCst) >= limit) {
             // The pool may also grow.
             _ = timeout(CHECK_INTERVAL, self.turn_ended.notified()).await;
         }
@@ -180,7 +181,7 @@ impl Pool {
                 .any(|pool| lock(&pool.usage).holders.iter().any(|holder| !holder.has_ended()))
     }
 
-    pub fn facts(&self, spare: usize) -> PoolFacts {
+    pub fn facts(&self) -> PoolFacts {
         let mut usage = lock(&self.usage);
         let outage = lock(&self.outage);
         let mut ended_holders = 0;
@@ -199,7 +200,7 @@ impl Pool {
         };
         PoolFacts {
             size: self.source.max_size(),
-            limit: self.limit(spare),
+            limit: self.limit(),
             holders: usage.holders.len(),
             ended_holders,
             waiting_jobs: usage.waiting_jobs,
@@ -216,8 +217,6 @@ impl Pool {
 pub(super) struct Borrower<'p> {
     pool: &'p Pool,
     delivery: Arc<Progress>,
-    /// How many connections the handlers leave free.
-    spare: usize,
     pub is_impatient: bool,
     has_turn: bool,
     is_holder: bool,
@@ -231,12 +230,11 @@ pub(super) struct Borrower<'p> {
 }
 
 impl<'p> Borrower<'p> {
-    pub fn new(pool: &'p Pool, delivery: Arc<Progress>, spare: usize) -> Self {
+    pub fn new(pool: &'p Pool, delivery: Arc<Progress>) -> Self {
         lock(&pool.usage).waiting_jobs += 1;
         Self {
             pool,
             delivery,
-            spare,
             is_impatient: false,
             has_turn: false,
             is_holder: false,
@@ -253,7 +251,7 @@ impl<'p> Borrower<'p> {
     pub async fn ask(&mut self) -> Option<Result<Box<dyn PooledConnection>, NoConnection>> {
         let pool = self.pool;
         if !self.has_turn {
-            self.wait_for(pool.take_turn(self.spare)).await?;
+            self.wait_for(pool.take_turn()).await?;
             self.has_turn = true;
         }
         if self.is_impatient && self.pause >= IMPATIENT_PAUSE {
@@ -351,7 +349,7 @@ impl<'p> Borrower<'p> {
         // The text of an error is the user's code.
         self.has_met_pool_timeout = crate::common::panic::catch(|| is_pool_timeout(error)).unwrap_or(false);
         if self.has_met_pool_timeout {
-            let facts = self.pool.facts(self.spare);
+            let facts = self.pool.facts();
             if facts.is_full() && facts.idle >= STALL_TIME {
                 lock(&self.pool.usage).exhausted_at = Some(Instant::now());
             }
@@ -418,7 +416,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_refused_function_stays_reported_and_its_handlers_may_hold_any_pool() {
         let [function, pool] = [0, 2].map(|size| Pool::of(Arc::new(Refusing(size))));
-        let [mut refused, mut healthy] = [(); 2].map(|()| Borrower::new(&function, Arc::default(), 1));
+        let [mut refused, mut healthy] = [(); 2].map(|()| Borrower::new(&function, Arc::default()));
         refused.is_impatient = true;
         while let Some(Err(NoConnection::Refused(error))) = refused.ask().await {
             refused.note_refused(&error);
@@ -426,53 +424,53 @@ mod tests {
         assert_eq!(refused.failures, 4);
         assert!(!pool.serves_handlers());
         healthy.hold(None);
-        assert!(function.facts(1).failure.is_some());
+        assert!(function.facts().failure.is_some());
         assert!(pool.serves_handlers());
     }
 
     #[tokio::test(start_paused = true)]
     async fn handlers_may_take_turns_with_the_spare_connection() {
-        for (handlers, spare) in [(1, 0), (2, 0), (2, 1)] {
-            let pool = Pool::of(Arc::new(Refusing(handlers + spare)));
-            let mut holders: Vec<_> = (0..handlers).map(|_| Borrower::new(&pool, Arc::default(), spare)).collect();
+        for (handlers, size) in [(1, 1), (2, 3)] {
+            let pool = Pool::of(Arc::new(Refusing(size)));
+            let mut holders: Vec<_> = (0..handlers).map(|_| Borrower::new(&pool, Arc::default())).collect();
             for holder in &mut holders {
                 holder.hold(None);
             }
-            pool.facts(spare);
+            pool.facts();
             sleep(STALL_TIME).await;
-            assert_eq!(pool.facts(spare).do_others_wait, Some(handlers == 1));
+            assert_eq!(pool.facts().do_others_wait, Some(handlers == 1));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_job_waits_behind_a_live_handler_but_not_behind_an_ended_one() {
-        for (size, spare) in [(1, 0), (1, 1), (2, 1)] {
+        for size in [1, 2] {
             let pool = Pool::of(Arc::new(Refusing(size)));
             let same = Pool::of(pool.source.clone());
-            let mut first = Borrower::new(&pool, Arc::default(), spare);
+            let mut first = Borrower::new(&pool, Arc::default());
             assert!(first.ask().await.is_some());
             first.hold(None);
-            let mut second = Borrower::new(&same, Arc::default(), spare);
+            let mut second = Borrower::new(&same, Arc::default());
             assert!(timeout(HOUR, second.ask()).await.is_err());
             first.delivery.lose();
-            assert_eq!(pool.facts(spare).ended_holders, 0);
+            assert_eq!(pool.facts().ended_holders, 0);
             assert!(second.ask().await.is_none());
-            assert_eq!(pool.facts(spare).ended_holders, 1);
+            assert_eq!(pool.facts().ended_holders, 1);
             drop(first);
-            assert!(Borrower::new(&pool, Arc::default(), spare).ask().await.is_some());
+            assert!(Borrower::new(&pool, Arc::default()).ask().await.is_some());
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn refusals_have_growing_pauses_and_are_forgotten_with_the_next_connection() {
         let pool = Pool::of(Arc::new(Refusing(4)));
-        let mut borrower = Borrower::new(&pool, Arc::default(), 1);
+        let mut borrower = Borrower::new(&pool, Arc::default());
         while let Some(Err(NoConnection::Refused(error))) = borrower.ask().await {
             borrower.note_refused(&error);
         }
         assert_eq!(borrower.failures, 19);
-        assert!(pool.facts(1).failure.is_some());
-        Borrower::new(&pool, Arc::default(), 1).hold(None);
-        assert!(pool.facts(1).failure.is_none());
+        assert!(pool.facts().failure.is_some());
+        Borrower::new(&pool, Arc::default()).hold(None);
+        assert!(pool.facts().failure.is_none());
     }
 }

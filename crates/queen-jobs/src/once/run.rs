@@ -111,11 +111,8 @@ fn failed(step: &str, error: &Error) -> JobError {
 }
 
 fn cannot_begin(error: Error) -> JobError {
-    let step = match error.lacks_function() {
-        true => {
-            "needs a pool for the queue's own database (no router), with queen 0.5 or later and the role queen_service \
-             or queen_consumer"
-        }
+    let step = match error.is_function_missing() || error.is_function_forbidden() {
+        true => "needs a pool for the queue's own database, with the role queen_service or queen_consumer",
         false => "cannot begin its transaction",
     };
     failed(step, &error)
@@ -151,7 +148,7 @@ impl Attempt {
     /// Tries connections until one begins a transaction. The time limit starts only then.
     async fn borrow_and_transact(&mut self, pool: &Pool) -> Result<(), Failure> {
         let delivery = self.context.message().progress.clone();
-        let mut borrower = Borrower::new(pool, delivery.clone(), self.supervisor.spare_connections);
+        let mut borrower = Borrower::new(pool, delivery.clone());
         // For a test whose jobs are in memory, the pool's database need not have queen.
         let has_broker = self.context.sql_broker().is_some();
         let first = if has_broker { statements::begin(&self.context) } else { Query::plain(NOTHING) };

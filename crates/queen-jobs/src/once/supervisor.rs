@@ -3,14 +3,12 @@
 use super::pool::{Pool, PoolFacts};
 use super::shortage::Shortage;
 use super::watchdog::OpenTransactions;
-use crate::backend::defaults::Defaults;
 use crate::common::lock;
 use std::sync::{Arc, Mutex};
 
 #[derive(Default)]
 pub(crate) struct Supervisor {
     pub transactions: OpenTransactions,
-    pub(super) spare_connections: usize,
     pub(super) concurrency: usize,
     pub(super) shortage: Mutex<Shortage>,
     /// The pools that its jobs have asked.
@@ -18,8 +16,8 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn new(defaults: &Defaults, concurrency: usize) -> Arc<Self> {
-        Arc::new(Self { spare_connections: defaults.once_leaves_connection.into(), concurrency, ..Self::default() })
+    pub fn new(concurrency: usize) -> Arc<Self> {
+        Arc::new(Self { concurrency, ..Self::default() })
     }
 
     pub(super) fn watch(&self, pool: &Arc<Pool>) {
@@ -30,6 +28,6 @@ impl Supervisor {
     }
 
     pub fn pool_facts(&self) -> Vec<PoolFacts> {
-        lock(&self.pools).iter().map(|pool| pool.facts(self.spare_connections)).collect()
+        lock(&self.pools).iter().map(|pool| pool.facts()).collect()
     }
 }

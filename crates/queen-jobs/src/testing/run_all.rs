@@ -1,6 +1,5 @@
 //! Runs jobs in the transaction of a test.
 
-use crate::backend::defaults::Defaults;
 use crate::backend::delivery::Delivered;
 use crate::backend::driver::{Connection, Query};
 use crate::backend::once_outcome::Loan;
@@ -59,11 +58,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     let broker = Borrowed(tokio::sync::Mutex::new(connection));
     worker.check()?;
     crate::common::panic::remember_locations();
-    let may_read = broker.may_try("queen.defaults(text)").await?;
-    let defaults = if may_read { broker.defaults().await? } else { Defaults::default() };
-    worker.take_defaults(&defaults);
-    worker.unknown_jobs_wait = worker.unknown_jobs_wait.or(defaults.unknown_jobs_wait.map(Duration::from_secs));
-    let mut queues = declare_on(&broker, &worker, &defaults, &BTreeMap::new()).await?;
+    let mut queues = declare_on(&broker, &worker, &BTreeMap::new()).await?;
     // Jobs are otherwise stored when the transaction commits.
     broker.query(Line::Taking, "SELECT queen.flush()::text", "").await?;
 
@@ -175,7 +170,7 @@ impl<C: Connection> Executor for Borrowed<C> {
 
     /// A refused call would abort the transaction of the test.
     fn may_try<'a>(&'a self, function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
-        let sql = "SELECT (has_function_privilege(to_regprocedure($1), 'EXECUTE') IS TRUE)::text";
+        let sql = "SELECT has_function_privilege($1::text, 'EXECUTE')::text";
         Box::pin(async move { Ok(self.query(Line::Taking, sql, function).await? == ["true"]) })
     }
 }

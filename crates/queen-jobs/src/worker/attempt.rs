@@ -121,7 +121,6 @@ impl Shared {
                 is_ordered: mode == Mode::Ordered,
                 is_once: context.once().is_some(),
                 is_batch,
-                undone_completion_fails: self.worker.undone_completion_fails,
                 attempt: job.attempt,
                 retry,
                 random: fastrand::f64(),
@@ -158,7 +157,7 @@ impl Shared {
     fn context(&self, job: &Envelope, message: Delivered, retry: &Retry, job_type: Option<&JobType>) -> Context {
         let once = job_type
             .filter(|one| one.uses_once)
-            .map(|_| Arc::new(OnceState::new(job.payload.clone(), self.worker.timeout, self.lender.clone())));
+            .map(|_| Arc::new(OnceState::new(job.payload.clone(), Some(self.worker.timeout), self.lender.clone())));
         Context::new(Fields {
             once,
             database: self.database.as_ref().map(Database::share),
@@ -204,7 +203,7 @@ impl Shared {
                 }
             };
             // `once` starts the time limit itself, when it has a connection.
-            let timeout = timeout.filter(|_| !job_type.uses_once);
+            let timeout = (!job_type.uses_once).then_some(*timeout);
             let result = match hooks::are_around_attempts() {
                 true => {
                     let delivery = context.message().progress.clone();
@@ -266,9 +265,7 @@ impl Shared {
 
     fn log(&self, job: &Envelope, context: &Context, settlement: &Settlement, traceback: Option<&str>) {
         let explain = |error| Escaped(&with_sources(error, traceback)).to_string();
-        let names_key = self.worker.logs_keys && settlement.reason().is_some();
-        let key = names_key.then(|| context.message().key_for_log()).flatten();
-        let key = key.as_deref();
+        let key = settlement.reason().and(context.message().key_for_log());
         match settlement {
             Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => debug!("job done"),
             Settlement::Retried { after, error, .. } => {

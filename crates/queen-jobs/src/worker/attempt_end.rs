@@ -13,7 +13,6 @@ pub(super) struct Facts {
     pub is_ordered: bool,
     pub is_once: bool,
     pub is_batch: bool,
-    pub undone_completion_fails: bool,
     pub attempt: u32,
     pub retry: Retry,
     /// For the jitter, uniform in `[0, 1)`.
@@ -60,9 +59,9 @@ pub(super) fn ack_without_task(key: &MessageKey, own: Settlement) -> Settlement 
 /// The events of a batch come again one by one, and use their attempts then.
 fn undone(facts: &Facts) -> Settlement {
     let pause = facts.retry.pause(facts.attempt, facts.random);
-    match facts.undone_completion_fails && !facts.is_batch {
-        true => Settlement::undone_as_failure(pause, facts.attempt, &facts.retry),
-        false => Settlement::undone(pause),
+    match facts.is_batch {
+        true => Settlement::undone(pause),
+        false => Settlement::undone_as_failure(pause, facts.attempt, &facts.retry),
     }
 }
 
@@ -151,7 +150,6 @@ mod tests {
                 is_ordered: has("ordered"),
                 is_once: has("once"),
                 is_batch: has("batch"),
-                undone_completion_fails: has("undoneCompletionFails"),
                 attempt: if has("last_attempt") { Retry::default().max_attempts() } else { 1 },
                 ..Facts::default()
             };

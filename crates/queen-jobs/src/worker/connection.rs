@@ -58,10 +58,9 @@ pub(crate) fn database<P: Pool>(pool: P) -> Database {
     }))
 }
 
-/// Returns whether a new connection would get the same error. A router that has lost a shard still has its connections
-/// to the other shards.
+/// Returns whether a new connection would get the same error.
 fn keeps_session(error: &Error) -> bool {
-    error.is_shard_lost() || error.is_locked() || error.missing_grant().is_some()
+    error.is_locked() || error.missing_grant().is_some()
 }
 
 /// A call takes its connection out of its line, and puts it back only if it succeeds. So after an error, a missed
@@ -254,12 +253,12 @@ pub(crate) trait Executor: Send + Sync {
     fn link(&self) -> Link {
         Link::default()
     }
-    /// Returns whether to call `queen.ack_leases`. It needs queen 0.5, and a router refuses it.
+    /// Returns whether to call `queen.ack_leases`. A login with grants on single functions may lack it.
     fn can_ack_leases(&self) -> bool {
         false
     }
     fn give_up_ack_leases(&self) {}
-    /// Returns false if a call of the function with this signature would fail, and a failure does harm.
+    /// Returns false if the login may not call the function with this signature, and a refusal does harm.
     fn may_try<'a>(&'a self, _function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async { Ok(true) })
     }

@@ -39,7 +39,6 @@ pub(super) struct Leases {
 /// Which of the handlers that have lost their leases in an outage count as stuck.
 #[derive(Clone, Copy)]
 pub(super) enum CountLost {
-    None,
     /// For the probe, which must not restart all workers while the outage lasts.
     Reported,
     All,
@@ -86,14 +85,13 @@ impl Held {
         self.lost_at.is_some_and(|time| time.elapsed() >= STUCK_AFTER)
     }
 
-    fn is_stuck(&self, timeout: Option<Duration>, count_lost: CountLost) -> bool {
+    fn is_stuck(&self, timeout: Duration, count_lost: CountLost) -> bool {
         let is_lost = match count_lost {
-            CountLost::None => false,
             CountLost::Reported => self.is_reported_lost,
             CountLost::All => self.has_outlived_lease(),
         };
         let used = self.key.progress.time_used(self.started);
-        let is_overdue = timeout.is_some_and(|limit| used >= limit.saturating_add(STUCK_AFTER));
+        let is_overdue = used >= timeout.saturating_add(STUCK_AFTER);
         (is_overdue || is_lost || self.cancelled.is_some_and(|time| time.elapsed() >= STUCK_AFTER))
             && !self.task.is_finished()
             && !self.key.progress.has_returned()
@@ -119,14 +117,14 @@ impl Leases {
     }
 
     /// Returns the number of handlers that go on after their time limit, their cancellation, or the loss of their lease.
-    pub fn stuck(&self, timeout: Option<Duration>, count_lost: CountLost) -> usize {
+    pub fn stuck(&self, timeout: Duration, count_lost: CountLost) -> usize {
         let held = lock(&self.held);
         let mut lost = lock(&self.lost);
         lost.retain(|one| !one.task.is_finished());
         held.values().chain(&*lost).filter(|one| one.is_stuck(timeout, count_lost)).count()
     }
 
-    pub fn warn_of_stuck(&self, timeout: Option<Duration>) {
+    pub fn warn_of_stuck(&self, timeout: Duration) {
         let mut held = lock(&self.held);
         let mut lost = lock(&self.lost);
         for one in held.values_mut().chain(&mut *lost).filter(|one| one.is_stuck(timeout, CountLost::All)) {
@@ -159,7 +157,7 @@ impl Leases {
         lock(&self.held).values().filter(|held| held.ends.is_some()).map(|held| held.key.lease).collect()
     }
 
-    /// As [`Self::live`], in parts that each need only one shard of a router.
+    /// As [`Self::live`], with a part for each queue, so that a missing grant for one queue does not affect the others.
     fn live_by_queue(&self, is_wanted: fn(&Held) -> bool) -> Vec<BTreeSet<Uuid>> {
         let mut parts: HashMap<Arc<str>, BTreeSet<Uuid>> = HashMap::new();
         for held in lock(&self.held).values().filter(|held| held.ends.is_some() && is_wanted(held)) {
@@ -248,7 +246,7 @@ impl Leases {
                 continue;
             }
             let mut result = self.renew(&*broker, &live, lease).await;
-            if result.as_ref().is_err_and(|error| error.is_shard_lost() || error.missing_grant().is_some()) {
+            if result.as_ref().is_err_and(|error| error.missing_grant().is_some()) {
                 result = Ok(());
                 for part in self.live_by_queue(|_| true) {
                     result = self.renew(&*broker, &part, lease).await.and(result);
@@ -379,10 +377,10 @@ mod tests {
             leases.insert(Held::new(job(1).0, task.abort_handle(), 0, Instant::now() + rest_of_lease));
             leases.extend(&leases.live(), Vec::new(), Instant::now());
             tokio::time::advance(2 * STUCK_AFTER).await;
-            assert_eq!([None, Some(STUCK_AFTER)].map(|limit| leases.stuck(limit, CountLost::Reported)), [stuck, 1]);
+            assert_eq!([Duration::MAX, STUCK_AFTER].map(|limit| leases.stuck(limit, CountLost::Reported)), [stuck, 1]);
             drop(release);
             drop(task.await);
-            assert_eq!(leases.stuck(Some(STUCK_AFTER), CountLost::All), 0);
+            assert_eq!(leases.stuck(STUCK_AFTER, CountLost::All), 0);
         }
     }
 

@@ -18,7 +18,6 @@ use super::queue_order::QueueOrder;
 use super::settler::Settler;
 use super::setup::Setup;
 use super::suspects::{SUSPECT_LOSSES, count_losses, time_alone};
-use crate::backend::defaults::ORIGINAL_GRACE;
 use crate::backend::delivery::Delivered;
 use crate::backend::settlement::{Ended, MAX_PAUSE, Mode, Settlement};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, MAX_WAIT, Queue, Take, Waited, call_timeout};
@@ -45,7 +44,7 @@ const LOG_TARGET: &str = "queen_jobs::worker::run";
 const END_GAP: Duration = Duration::from_millis(1);
 const MAX_END_DELAY: Duration = Duration::from_millis(5);
 /// The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
-/// after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any.
+/// after a crash. Jobs that wait for a lock may use up this limit, so it is doubled while there are any.
 const MAX_UNSETTLED: usize = 16;
 
 /// A worker whose pool gives no connection takes no jobs for this time, so that other workers get those that it has
@@ -73,7 +72,7 @@ pub(super) async fn run(
     probe: &Probe,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) {
-    let (broker, grace) = (database.0.clone(), worker.grace.unwrap_or(ORIGINAL_GRACE).min(MAX_PAUSE));
+    let (broker, grace) = (database.0.clone(), worker.grace.min(MAX_PAUSE));
     // Dropping a set ends its tasks.
     let mut background = JoinSet::new();
     background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));
@@ -90,14 +89,9 @@ pub(super) async fn run(
     let mut run = Run {
         blocked_keys: BlockedKeys::new(&setup.queues, &worker.group),
         queue_order: QueueOrder::new(setup.queues, worker.queues.len()),
-        pace: Pace::new(setup.defaults.gather_events),
+        pace: Pace::default(),
         pops: EventPops::new(broker.clone()),
-        settler: Settler {
-            broker: broker.clone(),
-            group: worker.group.as_str().into(),
-            leases: leases.clone(),
-            is_divided: false,
-        },
+        settler: Settler { broker: broker.clone(), group: worker.group.as_str().into(), leases: leases.clone() },
         shared: Shared::new(worker, name, Some(database), None, is_stopping),
         broker,
         leases,
@@ -107,6 +101,7 @@ pub(super) async fn run(
         ended: Vec::new(),
         postponed: Vec::new(),
         retry_at: None,
+        has_locked_jobs: false,
         suspect: None,
         rests_until: None,
         is_drained: false,
@@ -182,9 +177,11 @@ struct Run {
     settling: JoinSet<Vec<Ended>>,
     waiting: JoinSet<Vec<String>>,
     ended: Vec<Ended>,
-    /// The ended jobs that are locked or whose shard cannot be reached, and when to try again.
+    /// The ended jobs that are locked, and when to try again.
     postponed: Vec<Ended>,
     retry_at: Option<Instant>,
+    /// Stays true while such jobs are tried again.
+    has_locked_jobs: bool,
     /// A job that may kill this process, and the time until which it runs alone.
     suspect: Option<(Uuid, Instant)>,
     rests_until: Option<Instant>,
@@ -204,15 +201,15 @@ impl Run {
 
     fn postpone(&mut self, jobs: Vec<Ended>) {
         self.postponed.extend(jobs);
-        self.settler.is_divided = !self.postponed.is_empty();
-        if self.settler.is_divided {
+        self.has_locked_jobs = !self.postponed.is_empty();
+        if self.has_locked_jobs {
             self.retry_at.get_or_insert_with(|| Instant::now() + DATABASE_RETRY_PAUSE);
         }
     }
 
     fn may_take(&self) -> bool {
         let concurrency = self.shared.worker.concurrency;
-        let max_unsettled = if self.settler.is_divided { 2 * MAX_UNSETTLED } else { MAX_UNSETTLED };
+        let max_unsettled = if self.has_locked_jobs { 2 * MAX_UNSETTLED } else { MAX_UNSETTLED };
         self.jobs.len() < concurrency
             && self.waiting.is_empty()
             && self.pace.paused_until().is_none()
@@ -256,8 +253,7 @@ impl Run {
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
                 }
                 Err(error) => {
-                    let lacks_role = error.is_permission_denied() && error.missing_grant().is_none();
-                    let advice = if lacks_role { ROLE_ADVICE } else { "" };
+                    let advice = if error.is_function_forbidden() { ROLE_ADVICE } else { "" };
                     warn!(target: LOG_TARGET, "cannot read the queue `{name}`: {}{advice}", error.for_log());
                     if error.is_permission_denied() {
                         probe.note_missing_grant(name);

@@ -79,10 +79,10 @@ impl Probe {
     }
 
     /// Touches the file of a worker that is ready, unless all worker slots are stuck, or a stall needs a restart.
-    pub async fn watch(&self, timeout: Option<Duration>, count_lost: CountLost, stalls: &Stalls) -> Infallible {
+    pub async fn watch(&self, timeout: Duration, stalls: &Stalls) -> Infallible {
         let mut was_stuck = false;
         loop {
-            let is_stuck = self.leases.stuck(timeout, count_lost) >= self.slots;
+            let is_stuck = self.leases.stuck(timeout, CountLost::Reported) >= self.slots;
             if is_stuck && !was_stuck {
                 error!(
                     "all {} places are stuck: their handlers block their threads after their time limit, their \

@@ -21,7 +21,7 @@ pub(super) async fn add_originals(executor: &impl Executor, jobs: &mut [Delivere
     let argument = json!(addresses).to_string();
     let rows = match executor.query(Line::Taking, ORIGINALS, &argument).await {
         Ok(rows) => rows,
-        Err(error) if error.lacks_function() => return Ok(()),
+        Err(error) if error.is_function_forbidden() => return Ok(()),
         // The jobs are leased already, so they are worth another try on a new connection.
         Err(_) => executor.query(Line::Taking, ORIGINALS, &argument).await?,
     };

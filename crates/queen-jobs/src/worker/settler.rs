@@ -1,5 +1,4 @@
-//! Reports the results of jobs to the broker. While a router cannot reach a shard, each queue gets a statement of its own.
-//! So does each job whose statement has met a lock.
+//! Reports the results of jobs to the broker. A job that has met a lock gets a statement of its own.
 
 use super::leases::{BLOCKING_ADVICE, Leases};
 use crate::backend::delivery::MessageKey;
@@ -26,25 +25,17 @@ pub(super) struct Settler {
     pub broker: Arc<dyn Backend>,
     pub group: Arc<str>,
     pub leases: Leases,
-    /// Whether jobs wait for a shard or a lock.
-    pub is_divided: bool,
+}
+
+fn has_met_lock((key, _): &Ended) -> bool {
+    key.progress.lock_timeouts.load(Relaxed) > 0
 }
 
 impl Settler {
-    /// Settles jobs, and returns those that are locked, or whose shard cannot be reached.
-    pub async fn settle(mut self, mut ended: Vec<Ended>) -> Vec<Ended> {
-        let is_locked = |job: &mut Ended| job.0.progress.lock_timeouts.load(Relaxed) > 0;
-        let locked: Vec<_> = ended.extract_if(.., is_locked).collect();
-        if !self.is_divided && !ended.is_empty() {
-            ended = self.settle_batch(&ended).await;
-        }
-        let mut postponed: Vec<_> = ended.extract_if(.., is_locked).collect();
-        self.is_divided = true;
-        ended.sort_by(|a, b| a.0.queue.cmp(&b.0.queue));
-        let batches: Vec<_> = ended.chunk_by(|a, b| a.0.queue == b.0.queue).collect();
-        for batch in batches {
-            postponed.extend(self.settle_batch(batch).await);
-        }
+    /// Settles jobs, and returns those that are locked.
+    pub async fn settle(self, mut ended: Vec<Ended>) -> Vec<Ended> {
+        let locked: Vec<_> = ended.extract_if(.., |job| has_met_lock(job)).collect();
+        let mut postponed = if ended.is_empty() { Vec::new() } else { self.settle_batch(&ended).await };
         postponed.extend(self.settle_each(&locked).await);
         postponed
     }
@@ -53,21 +44,16 @@ impl Settler {
     async fn settle_batch(&self, ended: &[Ended]) -> Vec<Ended> {
         match self.send(ended, &self.leases.completed(ended), FIRST_LOCK_TIMEOUT).await {
             Ok(()) => Vec::new(),
-            Err(error) if error.is_shard_lost() => ended.to_vec(),
             Err(_) => self.settle_each(ended).await,
         }
     }
 
     async fn settle_each(&self, ended: &[Ended]) -> Vec<Ended> {
         let mut postponed = Vec::new();
-        for (n, job) in ended.iter().enumerate() {
+        for job in ended {
             let message_id = job.0.message_id;
             match self.send_alone(job).await {
                 Ok(()) => {}
-                Err(error) if error.is_shard_lost() => {
-                    postponed.extend_from_slice(&ended[n..]);
-                    break;
-                }
                 Err(error) if error.is_locked() => {
                     if job.0.progress.lock_timeouts.fetch_add(1, Relaxed) == LOCK_TIMEOUTS_BEFORE_WARNING {
                         warn!(target: LOG_TARGET, message_id = %message_id, "the message is locked by an open transaction, and is settled when that ends");
@@ -105,7 +91,7 @@ impl Settler {
     async fn send(&self, ended: &[Ended], completed_leases: &[Uuid], lock_timeout: Duration) -> Result<(), Error> {
         let request =
             Settling { group: &self.group, settlements: ended, completed_leases, lock_timeout: Some(lock_timeout) };
-        let mut is_repeated = self.is_divided;
+        let mut is_repeated = ended.iter().any(has_met_lock);
         let refused = loop {
             let error = match self.broker.settle(&request).await {
                 Ok(refused) => break refused,
@@ -115,9 +101,6 @@ impl Settler {
                 Err(error) => error,
             };
             warn!(target: LOG_TARGET, "cannot settle jobs, trying again: {}", error.for_log());
-            if error.is_shard_lost() {
-                return Err(error);
-            }
             is_repeated = true;
             sleep(DATABASE_RETRY_PAUSE).await;
         };

@@ -1,30 +1,15 @@
 //! Sets up the queues of a worker. It waits while its database has no primary, or its login lacks a grant.
 
 use super::{DeadLetterCopies, Worker};
-use crate::backend::defaults::Defaults;
 use crate::backend::settlement::Mode;
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, Queue, QueueSetup, Rate};
 use crate::errors::Error;
+use crate::retry::Retry;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 use tokio::time::sleep;
 use tracing::warn;
-
-impl Worker {
-    /// Fills in what the program has not chosen.
-    pub(crate) fn take_defaults(&mut self, defaults: &Defaults) {
-        self.timeout = self.timeout.or(defaults.timeout.map(Duration::from_secs));
-        self.grace = self.grace.or(defaults.grace.map(Duration::from_secs));
-        self.undone_completion_fails = defaults.undone_completion_fails;
-        self.logs_keys = defaults.log_keys;
-        *self.has_own_leases.get_mut() |= self.uses_once();
-        for job_type in self.handlers.values_mut() {
-            job_type.retry = defaults.retry_for(job_type.retry);
-        }
-    }
-}
 
 /// Creates the queues of a worker, and sets their options. A worker does this when it starts, but its login may lack the
 /// permission `declare`. Then call this function when you deploy.
@@ -33,39 +18,36 @@ impl Worker {
 /// a `maxDeliveries` that is too low for its attempts.
 ///
 /// # Errors
-/// Returns an error if the worker is configured wrongly, or if the login has neither the permission `declare` nor `queen_admin`.
+/// Returns an error if the worker is configured wrongly, if the extension is older than this library, or if the login
+/// has neither the permission `declare` nor `queen_admin`.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     worker.check()?;
     let broker = database.into().0;
-    declare_on(&*broker, worker, &broker.defaults().await?, &worker.rates).await.map(drop)
+    declare_on(&*broker, worker, &worker.rates).await.map(drop)
 }
 
 /// Returns the queues in the order of [`Worker::all_queues`]. Sets only the rate limits in `rates`.
 pub(crate) async fn declare_on(
     broker: &dyn Backend,
     worker: &Worker,
-    defaults: &Defaults,
     rates: &BTreeMap<String, Rate>,
 ) -> Result<Vec<Queue>, Error> {
+    broker.check_version().await?;
     let mut queues = Vec::new();
     for name in worker.all_queues() {
-        let setup = wanted(worker, defaults, &name, rates);
+        let setup = wanted(worker, &name, rates);
         let mode = broker.declare(&setup).await?;
         queues.push(Queue { settings: Some(setup.settings()), name, mode });
     }
     Ok(queues)
 }
 
-fn wanted<'a>(
-    worker: &'a Worker,
-    defaults: &Defaults,
-    queue: &'a str,
-    rates: &BTreeMap<String, Rate>,
-) -> QueueSetup<'a> {
+fn wanted<'a>(worker: &'a Worker, queue: &'a str, rates: &BTreeMap<String, Rate>) -> QueueSetup<'a> {
+    let attempts = worker.handlers.values().map(|one| one.retry.max_attempts()).max();
     QueueSetup {
         queue,
         group: &worker.group,
-        attempts: worker.handlers.values().map(|one| defaults.retry_for(one.retry).max_attempts()).max().unwrap_or(5),
+        attempts: attempts.unwrap_or(Retry::default().max_attempts()),
         is_ordered: worker.is_ordered,
         dead_letter_to: match &worker.dead_letter_copies {
             DeadLetterCopies::Unchanged => None,
@@ -75,14 +57,12 @@ fn wanted<'a>(
         keep_finished: worker.keep_finished,
         rate: rates.get(queue).copied(),
         events: worker.events.as_ref(),
-        rebuilds_refuse_gaps: defaults.rebuilds_refuse_gaps,
     }
 }
 
 /// The queues of a worker that starts.
 pub(super) struct Setup {
     pub queues: Vec<Queue>,
-    pub defaults: Defaults,
     /// The queues that are not as the worker would declare them, and the statements that would allow it.
     lacking: Vec<String>,
     grants: Vec<String>,
@@ -127,12 +107,12 @@ pub(super) async fn declare_at_start(
 
 /// As [`declare_on`] without rate limits, but takes a queue as it is if the login may not declare it.
 async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
-    let defaults = broker.defaults().await?;
+    broker.check_version().await?;
     let (mut queues, mut others, mut grants) = (Vec::new(), Vec::new(), Vec::new());
     // A role holds for all queues, and each refusal is an error in the server's log.
     let mut lacks_role = false;
     for name in worker.all_queues() {
-        let setup = wanted(worker, &defaults, &name, &BTreeMap::new());
+        let setup = wanted(worker, &name, &BTreeMap::new());
         let mut grant = None;
         if !lacks_role {
             match broker.declare(&setup).await {
@@ -146,21 +126,21 @@ async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Set
                 }
             }
         }
-        let (mode, is_declared) = read_setup(broker, &wanted(worker, &defaults, &name, &worker.rates)).await?;
+        let (mode, is_declared) = read_setup(broker, &wanted(worker, &name, &worker.rates)).await?;
         if !is_declared {
             others.push(name.clone());
             grants.extend(grant);
         }
         queues.push(Queue { name, mode, settings: None });
     }
-    Ok(Setup { queues, defaults, lacking: others, grants })
+    Ok(Setup { queues, lacking: others, grants })
 }
 
 /// Returns the mode of a queue, and whether it is as the worker would declare it.
 async fn read_setup(broker: &dyn Backend, setup: &QueueSetup<'_>) -> Result<(Mode, bool), Error> {
     match broker.read_setup(setup).await {
         // Its pops say which role it lacks.
-        Err(error) if error.is_permission_denied() && error.missing_grant().is_none() => {
+        Err(error) if error.is_function_forbidden() => {
             Ok((if setup.is_ordered { Mode::Ordered } else { Mode::Unchecked }, false))
         }
         found => found,
@@ -183,10 +163,10 @@ const STATES: [&str; 3] = ["25006", "57P01", "57P03"];
 /// Why `queen-connect` passes over a server at which it has logged in. The driver's error can carry only a text.
 const REFUSALS: [&str; 2] = ["the server is a standby", "the server does not allow writes"];
 
-/// Returns whether a server has answered, but is no primary, or is a router that finds none for a shard.
+/// Returns whether a server has answered, but is no primary.
 pub(crate) fn is_without_primary(error: &Error) -> bool {
     match error.refusal() {
-        Some(state) => STATES.contains(&&*state) || error.is_shard_lost(),
+        Some(state) => STATES.contains(&&*state),
         None => REFUSALS.iter().any(|refusal| error.for_log().contains(refusal)),
     }
 }

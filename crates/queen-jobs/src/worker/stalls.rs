@@ -1,7 +1,6 @@
 //! Says why a worker cannot work: in its log, in its reports, and through its probe.
 
 use super::report::Stats;
-use crate::backend::defaults::Defaults;
 use crate::backend::{Backend, Link};
 use crate::common::lock;
 use crate::common::log::Throttle;
@@ -19,9 +18,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, PartialEq)]
 enum Stall {
-    Exhausted {
-        would_spare_help: bool,
-    },
+    Exhausted,
     /// Healthy handlers can look the same, so only the log says it.
     MaybeExhausted,
     EndedAttempts,
@@ -38,7 +35,7 @@ fn stall_of(pool: &PoolFacts) -> Option<Stall> {
     if are_all_ended && pool.limit.map_or(pool.failure.is_some(), |limit| pool.holders >= limit) {
         Some(Stall::EndedAttempts)
     } else if pool.was_exhausted || (pool.is_full() && pool.idle >= STALL_TIME && pool.do_others_wait == Some(true)) {
-        Some(Stall::Exhausted { would_spare_help: !has_spare && pool.size > Some(1) })
+        Some(Stall::Exhausted)
     } else if let Some(error) = &pool.failure {
         Some(Stall::NoConnection(error.clone()))
     } else {
@@ -50,11 +47,9 @@ fn stall_of(pool: &PoolFacts) -> Option<Stall> {
 impl Stall {
     fn text(&self) -> String {
         match self {
-            Self::Exhausted { would_spare_help } => format!(
-                "the handlers of `once` hold all connections of their pool, and wait for another. Read through `tx`, or \
-                 make the pool larger than the worker's concurrency{}",
-                if *would_spare_help { ", or restart after queen.use_defaults('0.7')" } else { "" }
-            ),
+            Self::Exhausted => "the handlers of `once` hold all connections of their pool, and wait for another. Read \
+                through `tx`, or make the pool larger than the worker's concurrency"
+                .to_owned(),
             Self::MaybeExhausted => "the handlers of `once` hold all connections of their pool, and none has finished \
                 for a minute. If they also use that pool, they wait for each other: read through `tx`, or make the pool \
                 larger than the worker's concurrency"
@@ -86,13 +81,12 @@ pub(super) struct Stalls {
     broker: Arc<dyn Backend>,
     once: Arc<Supervisor>,
     stats: Stats,
-    may_fail_probe: bool,
     warnings: Mutex<HashMap<Discriminant<Stall>, Throttle>>,
 }
 
 impl Stalls {
-    pub fn new(broker: Arc<dyn Backend>, once: Arc<Supervisor>, stats: Stats, defaults: &Defaults) -> Arc<Self> {
-        Arc::new(Self { broker, once, stats, may_fail_probe: defaults.stalls_fail_probe, warnings: Mutex::default() })
+    pub fn new(broker: Arc<dyn Backend>, once: Arc<Supervisor>, stats: Stats) -> Arc<Self> {
+        Arc::new(Self { broker, once, stats, warnings: Mutex::default() })
     }
 
     fn find_and_log(&self) -> Vec<Stall> {
@@ -115,8 +109,7 @@ impl Stalls {
 
     /// Logs new stalls, and returns whether the probe fails.
     pub fn check_for_probe(&self) -> bool {
-        let stalls = self.find_and_log();
-        self.may_fail_probe && stalls.iter().any(|stall| stall.needs_restart(&self.broker.link(), self.stats.running()))
+        self.find_and_log().iter().any(|stall| stall.needs_restart(&self.broker.link(), self.stats.running()))
     }
 }
 
@@ -145,8 +138,7 @@ mod tests {
         let refused = |seconds| Stall::RefusedLogin { error: String::new(), time: Duration::from_secs(seconds) };
         let stall = stall_of(&pool_facts(&row["pool"])).or(row["login_refused_for"].as_u64().map(refused))?;
         let kind = match &stall {
-            Stall::Exhausted { would_spare_help: true } => "exhausted spare",
-            Stall::Exhausted { would_spare_help: false } => "exhausted",
+            Stall::Exhausted => "exhausted",
             Stall::MaybeExhausted => "maybe_exhausted",
             Stall::EndedAttempts => "ended_attempts",
             Stall::NoConnection(error) => {
@@ -156,7 +148,7 @@ mod tests {
             Stall::RefusedLogin { .. } => "refused_login",
         };
         let link = Link { is_down: has("outage"), ..Link::default() };
-        let fails_probe = !has("older_defaults") && stall.needs_restart(&link, has("runs_jobs").into());
+        let fails_probe = stall.needs_restart(&link, has("runs_jobs").into());
         Some(format!("{kind}{}", if fails_probe { " probe" } else { "" }))
     }
 

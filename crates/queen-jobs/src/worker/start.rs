@@ -1,7 +1,7 @@
 //! Starts and ends what surrounds the loop of a worker: its probe, its queues, its reports and its declarations.
 
 use super::heartbeat::{HeartbeatSender, new_name};
-use super::leases::{CountLost, Leases};
+use super::leases::Leases;
 use super::probe::Probe;
 use super::schedules_and_rates::SchedulesAndRates;
 use super::setup::{Setup, declare_at_start};
@@ -34,30 +34,21 @@ async fn serve(
     let Some(setup) = declare_at_start(&*broker, &worker, stop.as_mut()).await? else {
         return Ok(());
     };
-    if let Some(description) = &setup.defaults.description {
-        info!("the worker uses {description}");
-    }
-    worker.take_defaults(&setup.defaults);
-    worker.warn_of_cut_pauses();
-    #[cfg(feature = "opentelemetry")]
-    if setup.defaults.link_delayed_jobs {
-        crate::opentelemetry::defaults_link_delayed_jobs();
-    }
-    let once = Supervisor::new(&setup.defaults, worker.concurrency);
+    *worker.has_own_leases.get_mut() = worker.uses_once();
+    let once = Supervisor::new(worker.concurrency);
     worker.states.insert(once.clone());
     let sweeper = worker.uses_once().then(|| Sweeper::start(broker.clone(), once.transactions.clone()));
-    let stalls = Stalls::new(broker.clone(), once, worker.stats(), &setup.defaults);
+    let stalls = Stalls::new(broker.clone(), once, worker.stats());
     let name = new_name();
     let heartbeats =
         HeartbeatSender::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone(), stalls.clone());
     let mut declarations = SchedulesAndRates::new(broker, name.clone());
     let declared = declare(&mut worker, &setup, &mut declarations, stop.as_mut()).await;
     if let Ok(Some(())) = declared {
-        let count_lost = if setup.defaults.lost_leases_fail_probe { CountLost::Reported } else { CountLost::None };
         // The probe has no task of its own, so that it fails if the worker's task is held up.
         tokio::select! {
             biased;
-            never = probe.watch(worker.timeout, count_lost, &stalls) => match never {},
+            never = probe.watch(worker.timeout, &stalls) => match never {},
             () = main_loop::run(worker, name, database, setup, leases, &probe, stop) => {}
         }
     }

@@ -7,7 +7,6 @@
 use super::connection::{Executor, Line};
 use super::message::{read_message, take_argument, take_statement};
 use super::replays::add_originals;
-use crate::backend::defaults::Defaults;
 use crate::backend::delivery::{Delivered, Leased, MessageKey};
 use crate::backend::settlement::{Acknowledgment, MAX_PAUSE, Mode, Settlement, acknowledgment, of_others, text};
 use crate::backend::statement::{Claimant, Statement};
@@ -45,7 +44,14 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
   FROM queen.renew_leases(ARRAY(SELECT l::uuid FROM json_array_elements_text($1::json -> 'leases') l),
                           ($1::json ->> 'lease')::int) r";
 
-const DEFAULTS: &str = "SELECT coalesce(queen.defaults()::text, 'null')";
+/// The release of this library. An older extension may have all the functions that a worker calls, and yet lack rules on
+/// which it relies.
+const MIN_EXTENSION_VERSION: &str = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
+
+/// Returns the extension's version if it is older than the argument, which is no JSON.
+const OLDER_VERSION: &str = "\
+SELECT extversion FROM pg_catalog.pg_extension
+ WHERE extname = 'queen' AND string_to_array(extversion, '.')::int[] < string_to_array($1::text, '.')::int[]";
 
 /// Returns the number of dead letters, which is 0 if the lease has ended.
 const FAIL_ONCE: &str = "\
@@ -93,7 +99,7 @@ const HAS_WORK: &str = "SELECT queen.has_work($1::json ->> 'queue', $1::json ->>
 
 const COUNT_BLOCKED_KEYS: &str = "SELECT queen.count_blocked_keys($1::json ->> 'queue', $1::json ->> 'group')::text";
 
-const MAY_CALL: &str = "SELECT concat(has_function_privilege(to_regprocedure('queen.' || $1::text), 'execute'))";
+const MAY_CALL: &str = "SELECT concat(has_function_privilege('queen.' || $1::text, 'execute'))";
 
 /// This and the next two give a row for a queue `q` if they have something to report.
 const COUNT_WAITING: &str = "SELECT pending FROM queen.backlog(q, $1::json ->> 'group') WHERE pending > 0";
@@ -217,7 +223,7 @@ impl<D: Executor> Backend for D {
             let has_events = whole.iter().any(|&n| settling.settlements[n].0.event.is_some());
             let complete = if has_events && Executor::can_ack_leases(self) { ACK_LEASES } else { COMPLETE_LEASES };
             let mut rows = self.query(line, &sql(complete), &argument).await;
-            if complete == ACK_LEASES && rows.as_ref().is_err_and(Error::lacks_function) {
+            if complete == ACK_LEASES && rows.as_ref().is_err_and(Error::is_function_forbidden) {
                 self.give_up_ack_leases();
                 rows = self.query(line, &sql(COMPLETE_LEASES), &argument).await;
             }
@@ -271,11 +277,14 @@ impl<D: Executor> Backend for D {
         Executor::limit_calls(self, timeout);
     }
 
-    fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
+    fn check_version(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            match self.query(Line::Settling, DEFAULTS, "").await {
-                Err(error) if error.lacks_function() => Ok(Defaults::unreadable()),
-                rows => Defaults::parse(&rows?.concat()).map_err(broken),
+            match self.query(Line::Settling, OLDER_VERSION, MIN_EXTENSION_VERSION).await?.first() {
+                Some(version) => Err(Error::Configuration(format!(
+                    "this library needs queen {MIN_EXTENSION_VERSION} or later, but the database has {version}. \
+                     Run: ALTER EXTENSION queen UPDATE"
+                ))),
+                None => Ok(()),
             }
         })
     }

@@ -18,12 +18,12 @@ pub(super) fn count_losses(deliveries: u32, failures: u32) -> u32 {
 }
 
 /// Returns how long a job with at least [`SUSPECT_LOSSES`] runs alone, unless it is settled sooner.
-pub(super) fn time_alone(losses: u32, timeout: Option<Duration>) -> Duration {
+pub(super) fn time_alone(losses: u32, timeout: Duration) -> Duration {
     let doubled = FIRST_TIME_ALONE * (1 << (losses - SUSPECT_LOSSES).min(MAX_DOUBLINGS));
     // `Duration::MAX` turns the timeout off, and no clock can count that far.
-    let Some(timeout) = timeout.filter(|timeout| Instant::now().checked_add(*timeout).is_some()) else {
+    if Instant::now().checked_add(timeout).is_none() {
         return doubled;
-    };
+    }
     FIRST_TIME_ALONE.max(if losses >= LAST_SAFE_LOSSES { timeout } else { doubled.min(timeout) })
 }
 
@@ -39,7 +39,8 @@ mod tests {
         let seconds = |value: &Value| value.as_u64().map(Duration::from_secs);
         for row in serde_json::from_str::<Vec<Value>>(&text).unwrap() {
             let losses = count_losses(count(&row["deliveries"]), count(&row["failures"]));
-            let alone = (losses >= SUSPECT_LOSSES).then(|| time_alone(losses, seconds(&row["timeout"])));
+            let alone = (losses >= SUSPECT_LOSSES)
+                .then(|| time_alone(losses, seconds(&row["timeout"]).unwrap_or(Duration::MAX)));
             assert_eq!(alone, seconds(&row["alone"]), "{row}");
         }
     }

@@ -1,7 +1,7 @@
 //! Asks the broker whether a job that a worker cannot run waits for another worker. During a deployment, old and new code read
 //! the same queues, so the fault is often not the job's.
 
-use crate::backend::settlement::Settlement;
+use crate::backend::settlement::{MAX_PAUSE, Settlement};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Refusal};
 use tracing::warn;
 
@@ -15,7 +15,7 @@ pub(crate) async fn refuse(broker: Option<&dyn Backend>, refusal: Refusal<'_>, d
             warn!(target: LOG_TARGET, "cannot ask whether another worker can run the job: {}", error.for_log());
             Some(DATABASE_RETRY_PAUSE)
         }),
-        None => refusal.wait.filter(|wait| !wait.is_zero()).map(|wait| wait.min(crate::backend::settlement::MAX_PAUSE)),
+        None => Some(refusal.wait_or_default().min(MAX_PAUSE)).filter(|wait| !wait.is_zero()),
     };
     let reason = refusal.job_type.map_or("its arguments do not fit this worker's handler", |_| "no handler yet");
     after.map(|after| Settlement::LeftToOthers { after, reason, detail })

@@ -1,4 +1,4 @@
-//! Two versions of an application, for "Deployments" in `../../README.md`. It uses only what release 0.2.0 of the library
+//! Two versions of an application, for "Deployments" in `../../README.md`. It uses only what release 0.8.0 of the library
 //! has, and that library's dependencies.
 
 use queen_jobs::{Context, Job, JobError, Worker};

@@ -87,11 +87,10 @@ impl Queues {
             let problem = "a queue in memory has only one subscriber; test several with testing::run_all";
             return Err(Error::Configuration(problem.to_owned()));
         }
-        if settings.ordered != Some(false) {
-            self.ordered.insert(setup.queue.to_owned());
-        }
-        match settings.block_on_dead_letter {
-            Some(true) if settings.ordered != Some(false) => _ = self.blocking.insert(setup.queue.to_owned()),
+        let is_ordered = settings.ordered != Some(false);
+        let begins_order = is_ordered && self.ordered.insert(setup.queue.to_owned());
+        match settings.block_on_dead_letter.or(begins_order.then_some(true)) {
+            Some(true) if is_ordered => _ = self.blocking.insert(setup.queue.to_owned()),
             Some(_) => _ = self.blocking.remove(setup.queue),
             None => {}
         }

@@ -30,7 +30,7 @@ impl Workers {
         if refusal.wait != Some(Duration::ZERO) && self.have(refusal, queue) {
             return Some(HANDOVER_PAUSE);
         }
-        Some(refusal.wait?.saturating_sub(waited).min(MAX_PAUSE)).filter(|rest| !rest.is_zero())
+        Some(refusal.wait_or_default().saturating_sub(waited).min(MAX_PAUSE)).filter(|rest| !rest.is_zero())
     }
 
     fn have(&self, wanted: &Refusal<'_>, queue: &str) -> bool {
