@@ -323,7 +323,7 @@ COMMENT ON COLUMN queen.job_entry.running_since IS 'When a running job was deliv
 COMMENT ON COLUMN queen.job_entry.lease_expires_at IS 'When the lease of a running job ends.';
 COMMENT ON COLUMN queen.job_entry.worker IS 'The worker that has named the lease in its last report, or NULL.';
 COMMENT ON COLUMN queen.job_entry.is_ordered IS 'Whether the job is stored in an ordered partition, where it cannot be cancelled.';
-COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Pass it to jobs as after to get the jobs after this one.';
+COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Sorts the jobs of a list.';
 
 CREATE TYPE queen.trace_event AS (
     id             uuid,

@@ -22,7 +22,6 @@ static ENCRYPTION_KEYS: Text = Text::new();
 static ENCRYPTION_KEY_FILE: Text = Text::new();
 static DEFAULT_SUBSCRIPTION_MODE: Text = Text::new();
 static DEFAULT_PARALLEL: Text = Text::new();
-static WORKER_DATABASES: Text = Text::new();
 static ZSTD_LEVEL: Number = Number::new(1);
 static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
@@ -76,14 +75,6 @@ pub fn declare() {
         c"Needs queen in shared_preload_libraries. If off, queen's HTTP server or SQL must do the workers' tasks.",
         ChangeableBy::ConfigurationFile,
     );
-    text(
-        &WORKER_DATABASES,
-        c"queen.worker_databases",
-        c"Has no effect: background workers run in every database that has the extension.",
-        c"Exists so that configuration files of release 0.0.1 stay valid. See queen.background_worker.",
-        c"",
-        ChangeableBy::ConfigurationFile,
-    );
     switch(
         &AUTOMATIC_MAINTENANCE,
         c"queen.automatic_maintenance",
@@ -133,9 +124,9 @@ pub fn declare() {
     text(
         &DEFAULT_SUBSCRIPTION_MODE,
         c"queen.default_subscription_mode",
-        c"Where a new consumer group starts if its first pop names no subscription mode: \"new\" or \"all\".",
+        c"Where a new consumer group starts if its first pop in SQL names no subscription mode: \"new\" or \"all\".",
         c"\"new\" skips the messages that are already in the queue. \"all\" begins with the oldest message.",
-        c"new",
+        c"all",
         ChangeableBy::AnyUser,
     );
     text(
@@ -177,7 +168,7 @@ pub fn declare() {
         &PROCESSED_MESSAGE_DAYS,
         c"queen.processed_message_days",
         c"How long queen.process_once remembers a processed message, in days.",
-        c"If a message is delivered again after more than this many days, it may be processed a second time. With the defaults 0.6, a longer retention of its queue counts unless this is set.",
+        c"If a message is delivered again after more than this many days, it may be processed a second time. A longer retention of its queue counts unless this is set.",
         (1, MAX_PROCESSED_MESSAGE_DAYS),
         ChangeableBy::Superuser,
         0,
@@ -371,15 +362,6 @@ pub fn decrypt_imported_payloads() -> bool {
     DECRYPT_IMPORTED_PAYLOADS.get()
 }
 
-/// Returns whether a user has set `queen.default_parallel`, in a configuration file, for a role or in the session.
-pub fn is_default_parallel_chosen() -> bool {
-    match DEFAULT_PARALLEL.get() {
-        None => false,
-        Some("default") => !has_built_in_value("queen.default_parallel"),
-        Some(_) => true,
-    }
-}
-
 /// Returns the value of `queen.default_parallel`.
 ///
 /// # Errors
@@ -395,13 +377,9 @@ pub fn default_parallel() -> Result<Parallel> {
     })
 }
 
-pub fn is_default_subscription_mode_chosen() -> bool {
-    DEFAULT_SUBSCRIPTION_MODE.get().is_some() && !has_built_in_value("queen.default_subscription_mode")
-}
-
 /// Returns where a new consumer group starts by default: `"new"` to skip existing messages, or `"all"` to get them.
 pub fn default_subscription_mode() -> &'static str {
-    DEFAULT_SUBSCRIPTION_MODE.get().unwrap_or("new")
+    DEFAULT_SUBSCRIPTION_MODE.get().unwrap_or("all")
 }
 
 /// Returns the encryption keys from `queen.encryption_keys` or `queen.encryption_key_file`, or an empty key ring if

@@ -507,7 +507,7 @@ COMMENT ON COLUMN queen.job_entry.running_since IS 'When a running job was deliv
 COMMENT ON COLUMN queen.job_entry.lease_expires_at IS 'When the lease of a running job ends.';
 COMMENT ON COLUMN queen.job_entry.worker IS 'The worker that has named the lease in its last report, or NULL.';
 COMMENT ON COLUMN queen.job_entry.is_ordered IS 'Whether the job is stored in an ordered partition, where it cannot be cancelled.';
-COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Pass it to jobs as after to get the jobs after this one.';
+COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Sorts the jobs of a list.';
 
 CREATE TYPE queen.trace_event AS (
     id             uuid,
@@ -722,8 +722,8 @@ BEGIN
   INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
 END $installed$;
 
--- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
--- same row again. A row such as 'defaults 0.4' has the choice of queen.use_defaults.
+-- A row such as 'defaults 0.7' says that queen.use_defaults was called. A restore or a subscription may add it again. Other rows,
+-- which older releases have written, mean nothing.
 -- Bounded by: a fixed size
 -- Dumped: yes
 CREATE TABLE queen.compatible_release (
@@ -801,7 +801,7 @@ EXCEPTION WHEN syntax_error OR feature_not_supported THEN
   NULL;
 END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
--- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
+-- The function dlq_list_v2 reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
 -- The filter by key needs the name, because a closed dead letter outlives its partition.
 CREATE INDEX dead_letter_record_key_idx ON queen.dead_letter_record (partition, queue);
@@ -902,7 +902,7 @@ CREATE INDEX dlq_event_dlq_id_idx ON queen.dlq_event (dlq_id, seq) WHERE dlq_id 
 CREATE INDEX dlq_event_decision_idx ON queen.dlq_event (tenant, seq)
     WHERE dlq_id IS NULL OR plan_id IS NULL AND NOT detail ? 'filter';
 CREATE INDEX dlq_event_step_idx ON queen.dlq_event (plan_id, seq) WHERE plan_id IS NOT NULL AND dlq_id IS NULL;
--- With this index, the function dlq_failures finds the newest note of a failure.
+-- With this index, the function dlq_failures_v2 finds the newest note of a failure.
 CREATE INDEX dlq_event_note_idx ON queen.dlq_event (tenant, queue, consumer_group, (detail ->> 'fingerprint'), seq)
     WHERE action = 'failure_noted';
 -- With these indexes, the function dlq_ancestry finds both the original and the replays of a message.
@@ -2158,7 +2158,6 @@ END $$;
 -- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
 --        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.cancel('orders', :id);
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
@@ -2190,7 +2189,6 @@ REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 -- Tables: queen.timer (deleted from); queen.cancelled_timer (written).
 -- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -2215,7 +2213,6 @@ REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 -- Read-only: no
--- Router: refused; it acts on the caller's transaction, which no shard sees
 CREATE FUNCTION queen.flush()
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -2229,7 +2226,7 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 
 -- functions/produce/job_state.sql
 
--- Older function (use job_result): returns the state of a message for a consumer group.
+-- Returns the state of a message for a consumer group, in one word. queen.job_result also tells how it has ended.
 -- That is scheduled, waiting, running, done, dead or unknown.
 --
 -- It shows no payload, writes nothing, and works on a standby. queen.job_result also tells how a job has ended.
@@ -2253,7 +2250,6 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.job_alias (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job_state('orders', :id);
 CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
@@ -2261,7 +2257,7 @@ CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text
     AS 'MODULE_PATHNAME', 'queen_job_state';
 
 COMMENT ON FUNCTION queen.job_state(text, uuid, text) IS
-'Older function (use job_result): returns the state of a message for a consumer group.
+'Returns the state of a message for a consumer group, in one word. queen.job_result also tells how it has ended.
 That is scheduled, waiting, running, done, dead or unknown.
 Example: SELECT queen.job_state(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
 REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
@@ -2342,7 +2338,6 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 --        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push(
     queue text,
     payload jsonb,
@@ -2392,7 +2387,6 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
 -- Locks: The partitions, in ascending order, until the commit.
 -- Read-only: no
--- Router: items; queue; (SELECT json_agg(r)::text FROM queen.push_batch({part}::json) r)
 CREATE FUNCTION queen.push_batch(items json)
     RETURNS SETOF queen.push_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
@@ -2426,7 +2420,6 @@ REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 -- Read-only: no
--- Router: items; queue; (SELECT json_agg(r)::text FROM queen.push_items({part}) r)
 -- Inherits: push since 0.2.0
 CREATE FUNCTION queen.push_items(items text)
     RETURNS SETOF queen.push_result
@@ -2456,7 +2449,6 @@ REVOKE ALL ON FUNCTION queen.push_items(text) FROM PUBLIC;
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push_many(
     queue text,
     payloads jsonb[],
@@ -2487,7 +2479,6 @@ REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 -- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push.
 -- Locks: Those of push. In REPEATABLE READ, also those of unschedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.run_schedule(queue text, name text)
     RETURNS uuid
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -2519,7 +2510,6 @@ REVOKE ALL ON FUNCTION queen.run_schedule(text, text) FROM PUBLIC;
 -- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
 --        waits at most 50 ms for a partition, and then tries again later.
 -- Read-only: no
--- Router: each
 CREATE PROCEDURE queen.run_timers(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_timers';
@@ -2564,7 +2554,6 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --        not wait for a transaction that is itself waiting for the caller, unless both change the same schedule. Sessions
 --        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: push since 0.2.0
 CREATE FUNCTION queen.schedule(
     queue text,
@@ -2601,7 +2590,6 @@ REVOKE ALL ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, inte
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
     RETURNS queen.stored_message
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100
@@ -2639,7 +2627,6 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
 --        ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.transaction(operations json)
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
@@ -2666,7 +2653,6 @@ REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 -- Tables: queen.timer (updated); queen.dlq_event (written).
 -- Locks: Until the transaction ends, the schedule does not run, and other changes wait as for schedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.unschedule(queue text, name text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -2689,8 +2675,8 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
--- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. Before the defaults 0.7,
---   an ordered partition counts the delivery towards maxDeliveries.
+-- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. An ordered partition
+--   that counts for each batch, as Queen MQ does (docs/reference/defaults.md), counts the delivery towards maxDeliveries.
 -- - release: gives back a message that you have not tried. Nothing is counted, with any defaults, so it never leads to
 --   maxDeliveries. In an ordered partition, this holds for the rest of the lease too.
 -- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.
@@ -2728,7 +2714,6 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
 --        partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.ack(:id, 'a');
 CREATE FUNCTION queen.ack(
     partition_id uuid,
@@ -2761,7 +2746,7 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 -- settles no earlier message either, so also acknowledge the message before a failed one. See queen.ack.
 --
 -- If the call fails all of several leased messages, none of an ordered partition fails for good, unless its status is dlq.
--- Later pops split the batch until the bad message fails alone. That needs the defaults 0.7.
+-- Later pops split the batch until the bad message fails alone. A queue that counts for each batch, as Queen MQ does, repeats it whole.
 --
 -- Arguments:
 --   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay, job,
@@ -2782,7 +2767,6 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: items; partitionId; (SELECT json_agg(r)::text FROM queen.ack_batch({part}::json, $4) r)
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
@@ -2805,7 +2789,6 @@ REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.ack_lease(:id);
 CREATE FUNCTION queen.ack_lease(lease_id uuid)
     RETURNS bigint
@@ -2832,7 +2815,6 @@ REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 -- Tables: Those of ack_lease.
 -- Locks: Those of ack_lease.
 -- Read-only: no
--- Router: refused; its leases may be on several shards, which would not commit together
 -- Inherits: ack_lease, pop_events since 0.5.0
 -- Test: SELECT queen.ack_leases(ARRAY[:id]);
 CREATE FUNCTION queen.ack_leases(lease_ids uuid[])
@@ -2877,7 +2859,6 @@ REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.nack(:id, 'a');
 CREATE FUNCTION queen.nack(
     lease_id uuid,
@@ -2939,7 +2920,6 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, 
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
 -- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
 -- Read-only: no
--- Router: refused; a router offers wait and pop instead
 -- Test: CALL queen.next('orders', 'billing', timeout_ms => 0);
 CREATE PROCEDURE queen.next(
     queue text,
@@ -2978,7 +2958,6 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- Tables: queen.partition, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: pop, pop_each, pop_jobs since 0.5.0
 -- Test: SELECT queen.original_message(:partition_id, 0);
 CREATE FUNCTION queen.original_message(partition_id uuid, "offset" bigint)
@@ -3041,7 +3020,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 --   auto_ack           If true, the pop completes the messages immediately, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
---                      that, it is all. For older queues, see docs/reference/defaults.md.
+--                      that, it is all.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
 --                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
@@ -3063,7 +3042,6 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 --        one, until the transaction ends. The call skips what another transaction has locked. A pop that subscribes the
 --        group also locks the group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pop('orders', 'billing');
 CREATE FUNCTION queen.pop(
     queue text,
@@ -3114,7 +3092,6 @@ REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text,
 -- Tables: Those of pop.
 -- Locks: Those of pop.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 -- Test: SELECT queen.pop_each('nowhere');
 CREATE FUNCTION queen.pop_each(
@@ -3164,7 +3141,6 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: any; shard
 -- Test: SELECT queen.pop_matching('nowhere');
 CREATE FUNCTION queen.pop_matching(
     namespace text DEFAULT NULL,
@@ -3212,7 +3188,6 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 -- Locks: The entry for this consumer, message and group, until the transaction ends. It takes no room in PostgreSQL's
 --        lock table.
 -- Read-only: no
--- Router: refused; its mark must commit with the caller's work
 -- Test: SELECT queen.process_once('c', :id);
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS boolean
@@ -3238,7 +3213,6 @@ REVOKE ALL ON FUNCTION queen.process_once(text, uuid, text) FROM PUBLIC;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.release(:id);
 CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint
@@ -3267,7 +3241,6 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.renew_lease(:id);
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     RETURNS timestamptz
@@ -3301,7 +3274,6 @@ REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
 -- Read-only: no
--- Router: repeatable; ARRAY(SELECT DISTINCT queen_shards.of_lease(id) FROM unnest({lease_ids}) id)
 -- Test: SELECT queen.renew_leases(ARRAY[:id]);
 CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
     RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)
@@ -3342,7 +3314,6 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait('orders', 'billing', 0);
 CREATE PROCEDURE queen.wait(
     queue text,
@@ -3381,7 +3352,6 @@ REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_any('{orders}', 'billing', 0);
 CREATE PROCEDURE queen.wait_any(
     queues text[],
@@ -3416,7 +3386,6 @@ REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 -- Tables: Those of ack; queen.job_value (written).
 -- Locks: Those of ack.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.ack_with_result(:id, 'a', '1');
 CREATE FUNCTION queen.ack_with_result(lease_id uuid, transaction_id text, result text)
     RETURNS queen.ack_result
@@ -3448,7 +3417,6 @@ REVOKE ALL ON FUNCTION queen.ack_with_result(uuid, text, text) FROM PUBLIC;
 -- Tables: Those of cancel_jobs; queen.flow (written); queen.watched_job, queen.flow_member (read).
 -- Locks: Those of cancel_jobs. The call waits for open transactions that have added members.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{flow_id}]))[1]
 -- Test: SELECT queen.cancel_flow(:flow_id);
 CREATE FUNCTION queen.cancel_flow(
     flow_id uuid
@@ -3477,7 +3445,6 @@ REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
 -- Tables: queen.flow (written); queen.watched_job (read).
 -- Locks: The flow, until the transaction ends.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.configure_flow(:flow_id);
 CREATE FUNCTION queen.configure_flow(
     flow_id uuid,
@@ -3510,7 +3477,6 @@ REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
 -- Tables: Those of job_result; queen.flow, queen.flow_member, queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{flow_id}]))[1]
 -- Test: SELECT queen.flow_members(:flow_id);
 CREATE FUNCTION queen.flow_members(
     flow_id uuid,
@@ -3535,7 +3501,6 @@ REVOKE ALL ON FUNCTION queen.flow_members(uuid, boolean) FROM PUBLIC;
 -- Tables: queen.flow, queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; (queen_shards.locate('find_flows', ARRAY[{id}]))[1]
 -- Test: SELECT queen.flow_state(:flow_id);
 CREATE FUNCTION queen.flow_state(id uuid)
     RETURNS TABLE (flow_id uuid, name text, queue text, parent_id uuid, state text, total bigint, unfinished bigint,
@@ -3579,7 +3544,6 @@ REVOKE ALL ON FUNCTION queen.flow_state(uuid) FROM PUBLIC;
 -- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer, queen.kept_outcome (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job_result('nowhere', :id);
 CREATE FUNCTION queen.job_result(
     queue text,
@@ -3620,7 +3584,6 @@ REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
 -- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.open_flow('last', '1');
 CREATE FUNCTION queen.open_flow(
     queue text,
@@ -3666,7 +3629,6 @@ REVOKE ALL ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, tex
 -- Tables: Those of push; queen.flow (read); queen.watched_job (written).
 -- Locks: Those of push. The flow does not finish before the transaction ends. Others can add members meanwhile.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.push_to_flow(:flow_id, 'member', '1');
 CREATE FUNCTION queen.push_to_flow(
     flow_id uuid,
@@ -3703,7 +3665,6 @@ REVOKE ALL ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, j
 -- Tables: queen.flow (written).
 -- Locks: The flow is not counted until the transaction ends. Others can add members meanwhile.
 -- Read-only: no
--- Router: refused; a flow and its members must be in one database
 -- Test: SELECT queen.seal_flow(:flow_id);
 CREATE FUNCTION queen.seal_flow(flow_id uuid)
     RETURNS boolean
@@ -3732,7 +3693,6 @@ REVOKE ALL ON FUNCTION queen.seal_flow(uuid) FROM PUBLIC;
 -- Tables: queen.cursor, queen.delivery, queen.segment (read); queen.job_value (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Test: SELECT queen.set_progress(:id, 'a', '1');
 CREATE FUNCTION queen.set_progress(lease_id uuid, transaction_id text, progress jsonb)
     RETURNS boolean
@@ -3763,7 +3723,6 @@ REVOKE ALL ON FUNCTION queen.set_progress(uuid, text, jsonb) FROM PUBLIC;
 -- Tables: Those of job_result.
 -- Locks: None.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_job('nowhere', :id, 0);
 CREATE PROCEDURE queen.wait_job(
     queue text,
@@ -3797,7 +3756,6 @@ REVOKE ALL ON PROCEDURE queen.wait_job(text, uuid, int, text, text) FROM PUBLIC;
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.backlog(
     queue text,
     consumer_group text DEFAULT NULL,
@@ -3831,7 +3789,6 @@ REVOKE ALL ON FUNCTION queen.backlog(text, text) FROM PUBLIC;
 -- Tables: pg_stat_activity, pg_prepared_xacts and pg_locks; queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.5.0
 CREATE FUNCTION queen.blocking_transactions()
     RETURNS TABLE (pid int, login text, since timestamptz, queue text, consumer_group text, waiting bigint, statement text)
@@ -3902,10 +3859,9 @@ REVOKE ALL ON FUNCTION queen.blocking_transactions() FROM PUBLIC;
 --         false, and there may be more jobs in each state.
 -- Errors: Those of list_jobs.
 -- Example: SELECT queen.count_jobs('{"queue": "emails", "job": "send_email"}');
--- Tables: Those of jobs.
+-- Tables: Those of list_jobs.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 -- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.count_jobs(
     filter jsonb,
@@ -3947,7 +3903,6 @@ REVOKE ALL ON FUNCTION queen.count_jobs(jsonb, int, boolean) FROM PUBLIC;
 --         queen.ready, queen.queue_summary, queen.partition_summary, queen.changed_partition, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: queues since 0.1.0
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                              OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
@@ -3968,15 +3923,14 @@ REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 
 -- Returns the free space of the disk that stores the messages.
 --
--- Result: One row, or none if the file system does not tell its size. A router returns a row for each shard. level is low if less
+-- Result: One row, or none if the file system does not tell its size. level is low if less
 --         than queen.low_disk_percent of the disk is free, critical below a third of that, and otherwise ok. A disk of more
 --         than 500 GB counts as 500 GB there. severity is that of the problem disk_low in queen.status, or NULL.
 -- Errors: None.
 -- Example: SELECT pg_size_pretty(free_bytes), level FROM queen.disk_space();
--- Tables: queen.compatible_release (read).
+-- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.5.0
 -- Test: SELECT queen.disk_space();
 CREATE FUNCTION queen.disk_space()
@@ -4008,7 +3962,6 @@ REVOKE ALL ON FUNCTION queen.disk_space() FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.find_messages('a');
 CREATE FUNCTION queen.find_messages(
     id text,
@@ -4036,14 +3989,13 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
---         - jobs: an entry for each group, as queen.job_json writes it. Empty if it waits for its first delivery, or is
---           settled. An entry can have "waitReason", as in queen.list_jobs.
+--         - jobs: an entry for each group, as in queen.list_jobs, but without arguments and progress. Empty if it waits for its
+--           first delivery, or is settled.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.job('orders', message_id) FROM queen.messages('orders', max_rows => 1);
--- Tables: Those of jobs; queen.transaction_id (read).
+-- Tables: Those of list_jobs; queen.transaction_id (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.job('orders', :id);
 CREATE FUNCTION queen.job(queue text, message_id uuid, redacted boolean DEFAULT false)
     RETURNS json
@@ -4101,7 +4053,6 @@ REVOKE ALL ON FUNCTION queen.job(text, uuid, boolean) FROM PUBLIC;
 -- Tables: Those of depths; queen.timer (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.job_counts(queue text DEFAULT NULL, consumer_group text DEFAULT NULL,
                                  OUT scheduled bigint, OUT running bigint, OUT retrying bigint)
     LANGUAGE plpgsql STABLE SECURITY DEFINER COST 100000
@@ -4122,81 +4073,14 @@ COMMENT ON FUNCTION queen.job_counts(text, text) IS
 Example: SELECT * FROM queen.job_counts(''orders'');';
 REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 
--- functions/inspect/jobs.sql
-
--- Older function (use list_jobs): lists scheduled, running or retrying messages as rows, with their workers.
---
--- Unlike its successor, it can list all queues through a router.
---
--- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
--- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
--- or the retries in a partition. The list misses a pop whose transaction is still open.
--- The error of a job that was given back and has not failed is the reason for its wait.
---
--- Arguments:
---   state           scheduled, running or retrying.
---   queue           Only this queue.
---   consumer_group  Only this group. Scheduled messages are for all groups.
---   after           The page_cursor of the last row of the previous page.
---   max_rows        Return at most this many rows, up to 10000.
---   redacted        If true, take the job type from the payload as queen.messages redacts it.
--- Result: The jobs in the order of due_at, or of running_since. A restore loses error, traceback and failed_at.
--- Errors: 22023 (unknown state, or invalid after or max_rows); QN011 (damaged segment); QN012 (unknown segment format).
--- Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs('retrying', 'orders');
--- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
--- Locks: None.
--- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue}); page_cursor COLLATE "C"
-CREATE FUNCTION queen.jobs(
-    state text,
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 100,
-    redacted boolean DEFAULT false
-)
-    RETURNS SETOF queen.job_entry
-    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 100
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    AS $$
-DECLARE
-    wanted constant int := coalesce(max_rows, 100);
-    -- The first digit keeps the number within a bigint, and a time within its type.
-    digits constant text := '[0-8][0-9]{18}';
-    id     constant text := '[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}';
-    form   constant text := CASE state WHEN 'scheduled' THEN concat_ws('[.]', digits, digits, id)
-                                       ELSE concat_ws('[.]', '[0-9]{19}', id, digits, digits) END;
-BEGIN
-    IF NOT coalesce(state IN ('scheduled', 'running', 'retrying'), false) THEN
-        RAISE EXCEPTION 'state must be scheduled, running or retrying, got "%"', left(state, 64) USING ERRCODE = '22023';
-    ELSIF wanted NOT BETWEEN 0 AND 10000 THEN
-        RAISE EXCEPTION 'max_rows must be from 0 to 10000, got %', wanted USING ERRCODE = '22023';
-    ELSIF after !~ ('^' || form || '$') THEN
-        RAISE EXCEPTION 'after must be the page_cursor of a % job', state USING ERRCODE = '22023';
-    ELSIF state = 'scheduled' THEN
-        RETURN QUERY
-        SELECT j.*
-          FROM (SELECT * FROM queen.next_timers($2, after, wanted) n ORDER BY n.due_at, n.updated_at, n.message_id LIMIT wanted) t
-         CROSS JOIN queen.scheduled_job(t.queue, t.timer_key, redacted) j
-         ORDER BY j.page_cursor COLLATE "C";
-    ELSE
-        RETURN QUERY SELECT * FROM queen.received_jobs($1, $2, $3, after => after, max_rows => wanted, redacted => redacted);
-    END IF;
-END
-$$;
-
-COMMENT ON FUNCTION queen.jobs(text, text, text, text, int, boolean) IS
-'Older function (use list_jobs): lists scheduled, running or retrying messages as rows, with their workers.
-Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs(''retrying'', ''orders'');';
-REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUBLIC;
-
 -- functions/inspect/list_jobs.sql
 
 -- Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
--- A running job names its worker. On a router, the filter must name a queue.
+-- A running job names its worker.
 --
 -- A stored message is one job for each group that has not settled it, or one without a group if none reads its partition.
+-- A job is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered partition,
+-- that is only the first message. Running jobs are sorted by runningSince, retrying and scheduled ones by dueAt.
 -- A job whose pop is not committed has its previous state. A page can be short or empty although next is set.
 --
 -- Arguments:
@@ -4213,19 +4097,20 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --   max_ms    Stop searching after this many milliseconds. Finding the first page of running or retrying jobs does not count.
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
---         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,
---           while it runs, of its progress. A retrying job has "waitReason" if a consumer has given it back with a text,
---           but without a failure.
+--         - jobs: each has "state", "queue", "group", "partition", "partitionId", "offset", "messageId", "transactionId",
+--           "timerKey", "jobType", "attempt", "error", "traceback", "failedAt", "dueAt", "runningSince", "leaseExpiresAt",
+--           "worker" and "ordered", and the first 500 characters of its payload (arguments) and, while it runs, of its
+--           progress. A retrying job has "waitReason" if a consumer has given it back with a text, but without a failure.
+--           Until the job fails, that is also its error. A restore loses error, traceback and failedAt.
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
 --         segment); QN012 (unknown segment format).
 -- Example: SELECT queen.list_jobs('{"queue": "emails", "text": "ada@example.com"}');
--- Tables: Those of jobs.
+-- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
--- Inherits: jobs since 0.3.0
+-- Inherits: jobs since 0.9.0
 CREATE FUNCTION queen.list_jobs(
     filter jsonb,
     after text DEFAULT NULL,
@@ -4239,7 +4124,7 @@ CREATE FUNCTION queen.list_jobs(
 
 COMMENT ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) IS
 'Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
-A running job names its worker. On a router, the filter must name a queue.
+A running job names its worker.
 Example: SELECT queen.list_jobs(''{"queue": "emails", "text": "ada@example.com"}'');';
 REVOKE ALL ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) FROM PUBLIC;
 
@@ -4261,7 +4146,6 @@ REVOKE ALL ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) FROM PUBL
 --         queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.message(:id, 'a');
 CREATE FUNCTION queen.message(partition_id uuid, transaction_id text, jsonb_payload boolean DEFAULT true,
                               redacted boolean DEFAULT false)
@@ -4312,7 +4196,6 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_list({queue}, {partition_ids}, NULL); page_cursor COLLATE "C" DESC
 -- Test: SELECT queen.messages();
 CREATE FUNCTION queen.messages(
     queue text DEFAULT NULL,
@@ -4359,7 +4242,6 @@ REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text
 -- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: complete; ARRAY(SELECT DISTINCT queen_shards.of_partition(id::text) FROM unnest({partition_ids}) id)
 -- Inherits: messages since 0.1.0
 -- Test: SELECT queen.messages_at('{}', '{}');
 CREATE FUNCTION queen.messages_at(
@@ -4405,7 +4287,6 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: group_partitions since 0.1.0
 CREATE FUNCTION queen.partition_list(
     queue text,
@@ -4440,7 +4321,6 @@ REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, u
 -- Tables: Those of status.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: local
 -- Test: SELECT queen.problems();
 CREATE FUNCTION queen.problems()
     RETURNS TABLE (severity text, kind text, queue text, consumer_group text, count bigint, since timestamptz, description text,
@@ -4482,7 +4362,6 @@ REVOKE ALL ON FUNCTION queen.problems() FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.rate('orders');
 CREATE FUNCTION queen.rate(
     queue text,
@@ -4517,7 +4396,6 @@ REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.read(:id, 0);
 CREATE FUNCTION queen.read(partition_id uuid, from_offset bigint, max_rows int DEFAULT 100)
     RETURNS SETOF queen.stored_message
@@ -4553,7 +4431,6 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.search_messages('$');
 CREATE FUNCTION queen.search_messages(
     condition jsonpath,
@@ -4601,7 +4478,6 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --         queen.retry_streak (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: dlq_stats since 0.4.0
 CREATE FUNCTION queen.stalls(
     of_queues text[] DEFAULT NULL
@@ -4620,7 +4496,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- Returns current problems (failing jobs, dead letters, groups that are paused or behind), and how far each group is.
 --
 -- Problems are sorted by severity (critical, warning, info), and then by harm: the number of messages that would be affected
--- in an hour, if the problem grew as it has. harm is null for the first four kinds, which are critical and come first, and
+-- in an hour, if the problem grew as it has. harm is null for the first three kinds, which are critical and come first, and
 -- 0 if no work is held up. The severity is warning unless the list names another; info needs no action.
 -- queen.problems returns the same as rows.
 --
@@ -4629,7 +4505,6 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
 --   is a template.
 -- - invalid_keys: the encryption keys cannot be used, or messages wait for one that is missing; text has the cause.
--- - shard_unreachable: a router cannot reach the shard with the number `shard`; the rest of the result leaves it out.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
@@ -4669,10 +4544,9 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
 -- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
 --   expiresAt.
--- - redelivered (critical): messages that were delivered 5 times without an answer. Before the defaults 0.7, the status
---   retry in an ordered partition counts too. Also partitionId, offset and deliveries of the worst one;
---   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
---   retries or partitions.
+-- - redelivered (critical): messages that were delivered 5 times without an answer. Also partitionId, offset and
+--   deliveries of the worst one; text has the remedy. Only the 50 groups that are furthest behind are searched, and in
+--   each the first 200 leases, retries or partitions.
 -- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the
 --   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
@@ -4688,7 +4562,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
 -- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
 -- - similar_names: queues, or groups of one queue, whose names differ only in spaces, invisible characters or Unicode
---   form. queue and group name an unusual one. A router compares only names on the same shard.
+--   form. queue and group name an unusual one.
 -- - added_column: a column that an administrator has added to a table of queen; text has the remedy.
 --
 -- Arguments:
@@ -4713,11 +4587,10 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --         - more: the number of groups that are not in the list.
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
--- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
+-- Tables: Those of depths and dlq_failures_v2; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
 --         queen.failed_attempt, queen.discard_request, and those of the views schedules, flows and workers (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     RETURNS json
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
@@ -4747,7 +4620,7 @@ BEGIN
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
                coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
                d.reason, coalesce(d.workers, 0) AS workers, d.failing, d.failing_since,
-               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.only_warns, d.worst_late_pid,
+               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.worst_late_pid,
                d.blocked_keys, d.blocked_waiting, d.blocked_since, d.worst_blocked_pid,
                s.paused_at, s.pause_reason, s.gid, s.registered,
                CASE WHEN s.options IS NULL THEN q.options
@@ -4762,11 +4635,11 @@ BEGIN
     late AS (
         SELECT g.*, g.due * (1 + 3600 / greatest(g.overdue, 600)) AS harm,
                CASE WHEN g.reason = 'rate_limit' THEN 'info'
-                    WHEN g.only_warns THEN 'warning'
+                    WHEN g.few_keys_late THEN 'warning'
                     WHEN g.reason = 'no_worker' OR g.gid IS NOT NULL AND (g.due >= 1000 OR g.overdue > 3600) THEN 'critical'
                     ELSE 'warning' END AS severity
           FROM place g WHERE g.paused_at IS NULL AND g.overdue > CASE g.reason WHEN 'no_worker' THEN 60 ELSE 300 END),
-    failure AS MATERIALIZED (SELECT ARRAY(SELECT f FROM queen.dlq_failures(max_rows => 50) f) AS list),
+    failure AS MATERIALIZED (SELECT ARRAY(SELECT f FROM queen.dlq_failures_v2(max_rows => 50) f) AS list),
     -- A group keeps the messages that it has not settled, also before retention has found them old.
     longest AS (
         SELECT d.queue, d.messages, nullif(array_to_string(ARRAY(
@@ -4918,7 +4791,6 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 -- Tables: Those of cancel.
 -- Locks: The changed jobs and their batches, until the transaction ends. Pops of a partition wait while the call writes there.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 CREATE FUNCTION queen.cancel_jobs(
     filter jsonb,
     dry_run boolean DEFAULT false,
@@ -4949,10 +4821,6 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
 -- are refused until there is one.
 --
--- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
--- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
--- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
---
 -- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
 -- Arguments:
@@ -4961,13 +4829,13 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 --   mode     merge or replace.
 -- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait);
 --         QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
---         (unknown mode); 42501 (queen_sidecar changes a governance option).
+--         (unknown mode); 42501 (a service lacks the right).
 -- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
+-- Inherits: configure_json since 0.9.0
 CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -5005,7 +4873,6 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 -- Locks: The names of the queue and of the group, and the cursors of the keys that it frees, until the transaction ends.
 --        Pushes and pops do not wait for them.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure_group(
     queue text,
     consumer_group text,
@@ -5043,7 +4910,6 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 -- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: complete; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.drop_consumer_group('nobody');
 CREATE FUNCTION queen.drop_consumer_group(
     consumer_group text,
@@ -5078,7 +4944,6 @@ REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLI
 --        wait for the call. If it has to wait, it lets go after half of deadlock_timeout and begins again, so that they do not
 --        fail. After 30 seconds of that, it waits longer each time.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.drop_queue('nowhere');
 CREATE FUNCTION queen.drop_queue(queue text)
     RETURNS boolean
@@ -5120,7 +4985,6 @@ REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 -- Locks: The partition and its positions, the names of the queue and its groups, and housekeeping, until the transaction
 --        ends. The call waits for open pushes and acknowledgments there, and gives way as queen.drop_queue does.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.erase('orders', 'nobody', 'test');
 CREATE FUNCTION queen.erase(
     queue text,
@@ -5175,7 +5039,6 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 -- Tables: Those of ack.
 -- Locks: Those of cancel_jobs, and the group's position in each changed ordered partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 -- Test: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}');
 CREATE FUNCTION queen.fail_jobs(
     filter jsonb,
@@ -5210,7 +5073,6 @@ REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLI
 -- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).
 -- Locks: The new grants, until the transaction ends. Services do not wait for this lock.
 -- Read-only: no
--- Router: refused; it calls the shards with a role that reaches all queues
 CREATE FUNCTION queen.grant(rights text, queue text, role text, consumer_group text DEFAULT NULL)
     RETURNS integer
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -5238,7 +5100,6 @@ REVOKE ALL ON FUNCTION queen.grant(text, text, text, text) FROM PUBLIC;
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it has no services
 CREATE FUNCTION queen.has_privilege(privilege text, queue text, role text DEFAULT NULL, consumer_group text DEFAULT NULL)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE
@@ -5268,7 +5129,6 @@ REVOKE ALL ON FUNCTION queen.has_privilege(text, text, text, text) FROM PUBLIC;
 -- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
 --        group (its first pop) or pauses it (an ack), but not for other pops and acks.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pause_group('orders', 'nobody');
 CREATE FUNCTION queen.pause_group(
     queue text,
@@ -5299,7 +5159,6 @@ REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The same as in queen.pause_group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -5327,7 +5186,6 @@ REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
 -- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).
 -- Locks: The deleted grants, until the transaction ends. Services do not wait for this lock.
 -- Read-only: no
--- Router: refused; it calls the shards with a role that reaches all queues
 CREATE FUNCTION queen.revoke(rights text, queue text, role text, consumer_group text DEFAULT NULL)
     RETURNS integer
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -5362,7 +5220,6 @@ REVOKE ALL ON FUNCTION queen.revoke(text, text, text, text) FROM PUBLIC;
 -- Tables: Those of run_now.
 -- Locks: The changed jobs or, in an ordered partition, the group's cursor, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 CREATE FUNCTION queen.run_jobs_now(
     filter jsonb,
     dry_run boolean DEFAULT false,
@@ -5401,7 +5258,6 @@ REVOKE ALL ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) FROM PU
 -- Locks: The message or, in an ordered partition, the group's cursor, until the transaction ends. The call waits for a
 --        transaction that is changing them.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.run_now('orders', :id);
 CREATE FUNCTION queen.run_now(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
@@ -5446,7 +5302,6 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 --        In a queue with many partitions, one lock stands for the cursors of the idle partitions that stay at their end.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.seek('orders', 'billing', to_end => true);
 CREATE FUNCTION queen.seek(
     queue text,
@@ -5482,7 +5337,6 @@ REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM P
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.seek_preview(
     queue text,
     consumer_group text,
@@ -5515,7 +5369,6 @@ REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text
 -- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
 --        parallel partitions.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 -- Test: SELECT queen.set_subscription('nobody', '2026-01-01');
 CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
     RETURNS bigint
@@ -5540,7 +5393,6 @@ REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 CREATE FUNCTION queen.actor()
     RETURNS text
     LANGUAGE c STABLE PARALLEL RESTRICTED
@@ -5576,7 +5428,6 @@ REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_list({queue}, ARRAY[{partition_id}], {ids}); failed_at DESC, id DESC
 CREATE FUNCTION queen.dlq(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -5612,7 +5463,6 @@ REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int,
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Test: SELECT queen.dlq_ancestry(:id);
 CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
     RETURNS SETOF queen.replay_ancestor
@@ -5667,7 +5517,6 @@ REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
 -- Tables: queen.discard_request (deleted from); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The request, then its dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_requests', ARRAY[{request_id}]))[1]
 -- Test: SELECT queen.dlq_approve_discard(:id);
 CREATE FUNCTION queen.dlq_approve_discard(request_id uuid)
     RETURNS bigint
@@ -5733,7 +5582,6 @@ REVOKE ALL ON FUNCTION queen.dlq_approve_discard(uuid) FROM PUBLIC;
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_count(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -5766,7 +5614,6 @@ REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM 
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.dlq_delete(:id, 'a');
 CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
     RETURNS bigint
@@ -5791,7 +5638,6 @@ REVOKE ALL ON FUNCTION queen.dlq_delete(uuid, text) FROM PUBLIC;
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted row, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_delete_row(:id);
 CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
     RETURNS bigint
@@ -5835,7 +5681,6 @@ REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 -- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_discard('{}', 'test', 'n');
 CREATE FUNCTION queen.dlq_discard(
     ids uuid[] DEFAULT NULL,
@@ -5881,12 +5726,11 @@ REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FRO
 --                 steps, also for action.
 --   action        Return only entries with this action.
 -- Result: One row for each entry.
--- Errors: 22023 (max_rows is negative); 0A000 (through a router: after_seq or before_seq without queue, plan_id or dlq_id).
+-- Errors: 22023 (max_rows is negative).
 -- Example: SELECT at, actor, action, detail FROM queen.dlq_events('orders', newest_first => true, records => false);
 -- Tables: queen.dlq_event, queen.setup_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_events({queue}, coalesce({plan_id}, {dlq_id}), {after_seq} > 0 OR {before_seq} IS NOT NULL)
 CREATE FUNCTION queen.dlq_events(
     queue text DEFAULT NULL,
     plan_id uuid DEFAULT NULL,
@@ -5945,104 +5789,9 @@ COMMENT ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boo
 Example: SELECT at, actor, action, detail FROM queen.dlq_events(''orders'', newest_first => true, records => false);';
 REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) FROM PUBLIC;
 
--- functions/dead_letters/dlq_export.sql
-
--- Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
--- Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
---
--- Arguments: The same as in queen.dlq_export_v2, without partition.
--- Result: As in queen.dlq_export_v2.
--- Errors: Those of queen.dlq_export_v2.
--- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
--- Tables: Those of queen.dlq_list; queen.dlq_event (written).
--- Locks: The call never waits for a lock.
--- Read-only: yes
--- Router: complete; queen_shards.of_queue_or_all({queue})
-CREATE FUNCTION queen.dlq_export(
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    failure_class text DEFAULT NULL,
-    error_code text DEFAULT NULL,
-    fingerprint text DEFAULT NULL,
-    status text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    job text DEFAULT NULL,
-    error text DEFAULT NULL,
-    payload text DEFAULT NULL,
-    redacted boolean DEFAULT false,
-    after text DEFAULT NULL
-)
-    RETURNS TABLE (line text, page_cursor text)
-    LANGUAGE plpgsql VOLATILE
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-DECLARE
-    page_bytes constant int := 2097152;
-    path     constant jsonpath := queen.payload_filter(payload);
-    reveals  constant boolean := redacted IS NOT TRUE AND has_function_privilege('queen.dlq_move_v1(uuid, text, text)', 'EXECUTE');
-    listed   queen.dead_letter;
-    revealed uuid[] := '{}';
-    -- Batches begin small, because a page may have room for only a few payloads.
-    batch    int := 4;
-    in_batch int;
-    checked  bigint := 0;
-    bytes    bigint := 0;
-    is_full  boolean := false;
-BEGIN
-    page_cursor := after;
-    LOOP
-        in_batch := 0;
-        FOR listed IN SELECT * FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7, $8, page_cursor, batch, redacted) LOOP
-            page_cursor := listed.page_cursor;
-            in_batch := in_batch + 1;
-            -- The line is also NULL if the dead letter was deleted just now.
-            line := CASE WHEN num_nonnulls(job, error, path) = 0 OR queen.dlq_matches(listed, job, error, path)
-                         THEN queen.dlq_record_json(listed.id, redacted) END;
-            IF line IS NOT NULL THEN
-                -- JSON has line breaks only between its tokens.
-                line := replace(replace(line, E'\n', ' '), E'\r', ' ');
-                IF listed.payload_text ~ E'[\n\r]|^[ \t]|[ \t]$' THEN
-                    line := left(line, -1) || ',"payloadText":' || to_json(listed.payload_text) || '}';
-                END IF;
-                IF reveals AND listed.redaction = 'encrypted' THEN
-                    revealed := revealed || listed.id;
-                END IF;
-                RETURN NEXT;
-            END IF;
-            checked := checked + 1;
-            bytes := bytes + coalesce(octet_length(line), 0);
-            is_full := after IS NOT NULL AND (checked >= 1020 OR bytes >= page_bytes);
-            EXIT WHEN is_full;
-        END LOOP;
-        IF cardinality(revealed) >= 10000 OR cardinality(revealed) > 0 AND (is_full OR in_batch < batch) THEN
-            PERFORM queen.dlq_record_reveal(revealed);
-            revealed := '{}';
-        END IF;
-        EXIT WHEN is_full OR in_batch < batch;
-        batch := least(batch * 2, 512);
-    END LOOP;
-    -- An empty export must not hide a misspelt name.
-    IF checked = 0 AND $1 IS NOT NULL AND NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) THEN
-        RAISE EXCEPTION 'there is no queue %', left($1, 64) USING ERRCODE = 'QN013';
-    END IF;
-    IF is_full THEN
-        line := NULL;
-        RETURN NEXT;
-    END IF;
-END
-$$;
-
-COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
-'Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
-Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
-Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
-REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
-
 -- functions/dead_letters/dlq_export_v2.sql
 
 -- Exports the dead letters that match a filter as JSON Lines, newest failure first.
--- On a router, use queen.dlq_export.
 --
 -- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
 -- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
@@ -6071,11 +5820,10 @@ REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, time
 -- Errors: Those of queen.dlq_list_v2; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
 --         reads the payload, and is neither true nor false).
 -- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_export.
+-- Tables: Those of queen.dlq_list_v2; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: refused; call it on the queue's shard
--- Inherits: dlq_export since 0.6.0
+-- Inherits: dlq_export since 0.9.0
 CREATE FUNCTION queen.dlq_export_v2(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -6096,7 +5844,6 @@ CREATE FUNCTION queen.dlq_export_v2(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
--- dlq_export has the same body. It cannot call this function, because logins with single grants may lack the right.
 DECLARE
     page_bytes constant int := 2097152;
     path     constant jsonpath := queen.payload_filter(payload);
@@ -6155,26 +5902,41 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) IS
 'Exports the dead letters that match a filter as JSON Lines, newest failure first.
-On a router, use queen.dlq_export.
 Example: SELECT line FROM queen.dlq_export_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) FROM PUBLIC;
 
--- functions/dead_letters/dlq_failures.sql
+-- functions/dead_letters/dlq_failures_v2.sql
 
--- Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
--- Unlike its successor, it works on a router.
+-- Lists the failures that dead letters have in common, with their number, times and newest error.
 --
--- Arguments: The same as in queen.dlq_failures_v2, without partition.
--- Result: As in queen.dlq_failures_v2.
--- Errors: Those of queen.dlq_failures_v2.
--- Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures('orders');
+-- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
+-- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
+-- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
+--
+-- Arguments:
+--   queue           Select only dead letters of this queue.
+--   consumer_group  Select only dead letters of this consumer group.
+--   failure_class   Select only dead letters of this class.
+--   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Select only dead letters with this fingerprint.
+--   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Select only dead letters whose message failed at or after this time.
+--   to              Select only dead letters whose message failed before this time.
+--   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
+--   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
+-- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
+--         pending, approved, replayed and discarded count the dead letters with any status.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Inherits: dlq_list since 0.1.0
-CREATE FUNCTION queen.dlq_failures(
+-- Inherits: dlq_failures since 0.9.0
+CREATE FUNCTION queen.dlq_failures_v2(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
     failure_class text DEFAULT NULL,
@@ -6184,24 +5946,26 @@ CREATE FUNCTION queen.dlq_failures(
     "from" timestamptz DEFAULT NULL,
     "to" timestamptz DEFAULT NULL,
     after text DEFAULT NULL,
-    max_rows int DEFAULT 50
+    max_rows int DEFAULT 50,
+    partition text DEFAULT NULL
 )
     RETURNS SETOF queen.dlq_failure
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 50
     SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = auto
     SET jit = off
     AS $$
 #variable_conflict use_column
 DECLARE
     me       constant uuid := queen.current_tenant();
     every    constant text[] := ARRAY['pending', 'approved', 'replayed', 'discarded'];
-    blocking constant boolean := dlq_failures.status IS NOT DISTINCT FROM 'blocking';
-    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL OR blocking THEN every[1:2]
-                                     WHEN dlq_failures.status = 'all' THEN every
-                                     ELSE ARRAY[dlq_failures.status] END;
-    one_by_one constant boolean := blocking OR dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
-    earliest constant timestamptz := coalesce(dlq_failures."from", '-infinity');
-    latest   constant timestamptz := coalesce(dlq_failures."to", 'infinity');
+    blocking constant boolean := dlq_failures_v2.status IS NOT DISTINCT FROM 'blocking';
+    chosen   constant text[] := CASE WHEN dlq_failures_v2.status IS NULL OR blocking THEN every[1:2]
+                                     WHEN dlq_failures_v2.status = 'all' THEN every
+                                     ELSE ARRAY[dlq_failures_v2.status] END;
+    one_by_one constant boolean := blocking OR dlq_failures_v2."from" IS NOT NULL OR dlq_failures_v2."to" IS NOT NULL;
+    earliest constant timestamptz := coalesce(dlq_failures_v2."from", '-infinity');
+    latest   constant timestamptz := coalesce(dlq_failures_v2."to", 'infinity');
     this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
     previous text[];
 BEGIN
@@ -6215,6 +5979,52 @@ BEGIN
         IF previous IS NULL THEN
             RAISE EXCEPTION 'after must be the page_cursor of a listed failure' USING ERRCODE = '22023';
         END IF;
+    END IF;
+    IF $11 IS NOT NULL THEN
+        -- The best index depends on which other filters are given. The function's own SET ends this at its return.
+        SET LOCAL plan_cache_mode = force_custom_plan;
+        RETURN QUERY
+        WITH of_key AS MATERIALIZED (
+            SELECT r.id, r.kind, r.status, r.failed_at, r.status = ANY (chosen) AS is_chosen
+              FROM queen.dead_letter_record r
+             WHERE r.partition = $11 AND r.tenant = me AND ($1 IS NULL OR r.queue = $1)
+               AND ($2 IS NULL OR r.consumer_group = $2) AND ($3 IS NULL OR r.failure_class = $3)
+               AND ($4 IS NULL OR r.error_code = $4) AND ($5 IS NULL OR r.fingerprint = $5)),
+        failure AS (
+            SELECT k.kind, count(*) FILTER (WHERE k.is_chosen) AS selected,
+                   count(*) FILTER (WHERE k.status = 'pending') AS pending, count(*) FILTER (WHERE k.status = 'approved') AS approved,
+                   count(*) FILTER (WHERE k.status = 'replayed') AS replayed, count(*) FILTER (WHERE k.status = 'discarded') AS discarded,
+                   min(k.failed_at) FILTER (WHERE k.is_chosen) AS first_failed_at,
+                   (array_agg(k.id ORDER BY k.failed_at DESC, k.id DESC) FILTER (WHERE k.is_chosen))[1] AS newest_id
+              FROM of_key k
+             WHERE k.failed_at >= earliest AND k.failed_at < latest
+               AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = k.id OFFSET 0))
+             GROUP BY k.kind
+            HAVING bool_or(k.is_chosen)),
+        page AS MATERIALIZED (
+            SELECT a.*
+              FROM (SELECT f.*, count(*) OVER () AS failures, (sum(f.selected) OVER ())::bigint AS messages FROM failure f) a
+             WHERE previous IS NULL OR (a.selected, a.kind) < (previous[1]::bigint, previous[2]::uuid)
+             ORDER BY a.selected DESC, a.kind DESC
+             LIMIT $10),
+        recent AS MATERIALIZED (
+            SELECT k.kind, date_trunc('minute', k.failed_at) AS at, count(*) AS filed
+              FROM of_key k WHERE k.failed_at > this_minute - interval '1 hour' GROUP BY 1, 2)
+        SELECT shared.queue, shared.consumer_group, shared.failure_class, shared.error_code, shared.fingerprint,
+               queen.short_error(newest.error, 500),
+               p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
+               ARRAY(SELECT coalesce(t.filed, 0)
+                       FROM generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
+                       LEFT JOIN recent t ON t.kind = p.kind AND t.at = m.at ORDER BY m.at),
+               newest.id, shared.owner, shared.runbook, p.failures, p.messages, p.selected || '-' || p.kind,
+               shared.note, shared.noted_by, shared.noted_at, newest.job
+          FROM page p
+         CROSS JOIN LATERAL (SELECT * FROM queen.dead_letter_record r WHERE r.id = p.newest_id OFFSET 0) newest
+         -- Owner, runbook and note are the same for all keys.
+         CROSS JOIN queen.dlq_failures_v2(newest.queue, newest.consumer_group, newest.failure_class, newest.error_code,
+                                          newest.fingerprint, 'all') shared
+         ORDER BY p.selected DESC, p.kind DESC;
+        RETURN;
     END IF;
     RETURN QUERY
     WITH tally AS MATERIALIZED (
@@ -6251,7 +6061,7 @@ BEGIN
           FROM (SELECT f.*, count(*) OVER () AS failures, (sum(f.selected) OVER ())::bigint AS messages FROM failure f) a
          WHERE previous IS NULL OR (a.selected, a.kind) < (previous[1]::bigint, previous[2]::uuid)
          ORDER BY a.selected DESC, a.kind DESC
-         LIMIT dlq_failures.max_rows),
+         LIMIT dlq_failures_v2.max_rows),
     hour AS (
         SELECT p.kind, array_agg(coalesce(t.filed, 0) ORDER BY m.at) AS filed
           FROM page p
@@ -6296,165 +6106,14 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) IS
-'Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
-Unlike its successor, it works on a router.
-Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
-
--- functions/dead_letters/dlq_failures_v2.sql
-
--- Lists the failures that dead letters have in common, with their number, times and newest error.
--- On a router, use queen.dlq_failures.
---
--- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
--- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
--- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
---
--- Arguments:
---   queue           Select only dead letters of this queue.
---   consumer_group  Select only dead letters of this consumer group.
---   failure_class   Select only dead letters of this class.
---   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Select only dead letters with this fingerprint.
---   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Select only dead letters whose message failed at or after this time.
---   to              Select only dead letters whose message failed before this time.
---   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
---   max_rows        Return at most this many rows.
---   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
---         pending, approved, replayed and discarded count the dead letters with any status.
--- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
--- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_failures.
--- Locks: The call never waits for a lock.
--- Read-only: yes
--- Router: refused; call it on the queue's shard
--- Inherits: dlq_failures since 0.6.0
-CREATE FUNCTION queen.dlq_failures_v2(
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    failure_class text DEFAULT NULL,
-    error_code text DEFAULT NULL,
-    fingerprint text DEFAULT NULL,
-    status text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 50,
-    partition text DEFAULT NULL
-)
-    RETURNS SETOF queen.dlq_failure
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 50
-    SET search_path = pg_catalog, pg_temp
-    SET plan_cache_mode = force_custom_plan
-    SET jit = off
-    AS $$
-#variable_conflict use_column
-DECLARE
-    this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
-    previous    constant text[] := regexp_match(after, '^([0-9]+)-(.*)$');
-    me          constant uuid := queen.current_tenant();
-BEGIN
-    IF $11 IS NULL THEN
-        RETURN QUERY SELECT * FROM queen.dlq_failures($1, $2, $3, $4, $5, $6, $7, $8, $9, $10);
-        RETURN;
-    END IF;
-    -- This call only checks the arguments.
-    PERFORM FROM queen.dlq_failures($1, $2, $3, $4, $5, nullif($6, 'blocking'), NULL, NULL, $9, least($10, 0));
-    RETURN QUERY
-    WITH of_key AS MATERIALIZED (
-        SELECT r.id, r.kind, r.status, r.failed_at,
-               CASE WHEN $6 IS NULL THEN r.status IN ('pending', 'approved') ELSE $6 IN ('all', 'blocking', r.status) END AS is_chosen
-          FROM queen.dead_letter_record r
-         WHERE r.partition = $11 AND r.tenant = me AND ($1 IS NULL OR r.queue = $1)
-           AND ($2 IS NULL OR r.consumer_group = $2) AND ($3 IS NULL OR r.failure_class = $3)
-           AND ($4 IS NULL OR r.error_code = $4) AND ($5 IS NULL OR r.fingerprint = $5)),
-    failure AS (
-        SELECT k.kind, count(*) FILTER (WHERE k.is_chosen) AS selected,
-               count(*) FILTER (WHERE k.status = 'pending') AS pending, count(*) FILTER (WHERE k.status = 'approved') AS approved,
-               count(*) FILTER (WHERE k.status = 'replayed') AS replayed, count(*) FILTER (WHERE k.status = 'discarded') AS discarded,
-               min(k.failed_at) FILTER (WHERE k.is_chosen) AS first_failed_at,
-               (array_agg(k.id ORDER BY k.failed_at DESC, k.id DESC) FILTER (WHERE k.is_chosen))[1] AS newest_id
-          FROM of_key k
-         WHERE ($7 IS NULL OR k.failed_at >= $7) AND ($8 IS NULL OR k.failed_at < $8)
-           AND ($6 IS DISTINCT FROM 'blocking' OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = k.id OFFSET 0))
-         GROUP BY k.kind
-        HAVING bool_or(k.is_chosen)),
-    page AS MATERIALIZED (
-        SELECT a.*
-          FROM (SELECT f.*, count(*) OVER () AS failures, (sum(f.selected) OVER ())::bigint AS messages FROM failure f) a
-         WHERE previous IS NULL OR (a.selected, a.kind) < (previous[1]::bigint, previous[2]::uuid)
-         ORDER BY a.selected DESC, a.kind DESC
-         LIMIT $10),
-    recent AS MATERIALIZED (
-        SELECT k.kind, date_trunc('minute', k.failed_at) AS at, count(*) AS filed
-          FROM of_key k WHERE k.failed_at > this_minute - interval '1 hour' GROUP BY 1, 2)
-    SELECT shared.queue, shared.consumer_group, shared.failure_class, shared.error_code, shared.fingerprint,
-           queen.short_error(newest.error, 500),
-           p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
-           ARRAY(SELECT coalesce(t.filed, 0)
-                   FROM generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
-                   LEFT JOIN recent t ON t.kind = p.kind AND t.at = m.at ORDER BY m.at),
-           newest.id, shared.owner, shared.runbook, p.failures, p.messages, p.selected || '-' || p.kind,
-           shared.note, shared.noted_by, shared.noted_at, newest.job
-      FROM page p
-     CROSS JOIN LATERAL (SELECT * FROM queen.dead_letter_record r WHERE r.id = p.newest_id OFFSET 0) newest
-     -- Owner, runbook and note are the same for all keys.
-     CROSS JOIN queen.dlq_failures(newest.queue, newest.consumer_group, newest.failure_class, newest.error_code,
-                                   newest.fingerprint, 'all') shared
-     ORDER BY p.selected DESC, p.kind DESC;
-END
-$$;
-
 COMMENT ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) IS
 'Lists the failures that dead letters have in common, with their number, times and newest error.
-On a router, use queen.dlq_failures.
 Example: SELECT pending, error FROM queen.dlq_failures_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) FROM PUBLIC;
-
--- functions/dead_letters/dlq_list.sql
-
--- Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
--- Unlike its successor, it works on a router.
---
--- Arguments: The same as in queen.dlq_list_v2, without partition.
--- Result: As in queen.dlq_list_v2.
--- Errors: Those of queen.dlq_list_v2.
--- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
--- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
--- Locks: The call never waits for a lock.
--- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue}); failed_at DESC, id DESC
-CREATE FUNCTION queen.dlq_list(
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    failure_class text DEFAULT NULL,
-    error_code text DEFAULT NULL,
-    fingerprint text DEFAULT NULL,
-    status text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 100,
-    redacted boolean DEFAULT false
-)
-    RETURNS SETOF queen.dead_letter
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_list';
-
-COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
-'Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
-Unlike its successor, it works on a router.
-Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
-REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_list_v2.sql
 
 -- Lists the dead letters that match a filter, newest failure first, page by page.
--- On a router, use queen.dlq_list.
 --
 -- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
 -- letters.
@@ -6477,11 +6136,10 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 --         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_list.
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: refused; call it on the queue's shard
--- Inherits: dlq_list since 0.6.0
+-- Inherits: dlq_list since 0.9.0
 CREATE FUNCTION queen.dlq_list_v2(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -6502,7 +6160,6 @@ CREATE FUNCTION queen.dlq_list_v2(
 
 COMMENT ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) IS
 'Lists the dead letters that match a filter, newest failure first, page by page.
-On a router, use queen.dlq_list.
 Example: SELECT failed_at, error FROM queen.dlq_list_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) FROM PUBLIC;
 
@@ -6528,7 +6185,6 @@ REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, tim
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_move_all('orders', 'nobody');
 CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS jsonb
@@ -6578,7 +6234,6 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_move_v1(:id);
 CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_partition text DEFAULT NULL)
     RETURNS jsonb
@@ -6606,7 +6261,6 @@ REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_note('orders', 'billing', 'f', 'n');
 CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text, note text)
     RETURNS void
@@ -6651,7 +6305,6 @@ REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.dlq_purge('nowhere');
 CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
     RETURNS bigint
@@ -6674,7 +6327,6 @@ REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
 -- Tables: queen.discard_request (deleted from); queen.dlq_event (written).
 -- Locks: The request, until the transaction ends.
 -- Read-only: no
--- Router: one; (queen_shards.locate('find_requests', ARRAY[{request_id}]))[1]
 -- Test: SELECT queen.dlq_reject_discard(:id);
 CREATE FUNCTION queen.dlq_reject_discard(request_id uuid)
     RETURNS bigint
@@ -6730,7 +6382,6 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_repair(:id, '1', 'reason');
 CREATE FUNCTION queen.dlq_repair(
     dlq_id uuid,
@@ -6766,7 +6417,6 @@ REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLI
 -- Tables: queen.dead_letter_record (read); queen.discard_request, queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_request_discard('{}', 'test', 'n');
 CREATE FUNCTION queen.dlq_request_discard(ids uuid[] DEFAULT NULL, cause text DEFAULT NULL, note text DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS jsonb
@@ -6828,7 +6478,6 @@ REVOKE ALL ON FUNCTION queen.dlq_request_discard(uuid[], text, text, jsonb) FROM
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_stats(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -6861,7 +6510,6 @@ REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
 -- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The plan, then its dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_approve(:id);
 CREATE FUNCTION queen.dlq_approve(plan_id uuid, note text DEFAULT NULL)
     RETURNS jsonb
@@ -6889,7 +6537,6 @@ REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
 -- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The plan, then its dead letters, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_cancel_plan(:id);
 CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
     RETURNS jsonb
@@ -6921,7 +6568,6 @@ REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection({ids}, {filter})
 CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS TABLE (label text, value text)
     LANGUAGE plpgsql VOLATILE ROWS 10
@@ -6989,7 +6635,6 @@ REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_pause_plan(:id);
 CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
     RETURNS jsonb
@@ -7079,7 +6724,6 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --         (written).
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_plan('reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan(
     reason text,
@@ -7136,7 +6780,6 @@ REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, num
 -- Tables: Those of queen.dlq_plan.
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_selection({ids}, {filter})
 -- Test: SELECT queen.dlq_plan_for('group', 'reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan_for(
     replay_to text,
@@ -7349,7 +6992,6 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text,
 --         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_records(:id);
 CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NULL, after int DEFAULT NULL, max_rows int DEFAULT 100)
     RETURNS SETOF queen.replay_record
@@ -7439,7 +7081,6 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.queue (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_repair(:id);
 CREATE FUNCTION queen.dlq_plan_repair(plan_id uuid, redacted boolean DEFAULT false)
     RETURNS TABLE (dlq_id uuid, original text, repaired text, difference text, is_redacted boolean)
@@ -7489,7 +7130,6 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_plan_status(:id);
 CREATE FUNCTION queen.dlq_plan_status(plan_id uuid)
     RETURNS jsonb
@@ -7562,7 +7202,6 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_resume_plan(:id);
 CREATE FUNCTION queen.dlq_resume_plan(plan_id uuid)
     RETURNS jsonb
@@ -7590,7 +7229,6 @@ REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_run(:id);
 CREATE FUNCTION queen.dlq_run(plan_id uuid)
     RETURNS jsonb
@@ -7616,7 +7254,6 @@ REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 -- Tables: Those of queen.dlq_repair.
 -- Locks: The plan, then the locks of queen.dlq_move_v1.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_send_repair(:id);
 CREATE FUNCTION queen.dlq_send_repair(plan_id uuid)
     RETURNS jsonb
@@ -7644,7 +7281,6 @@ REVOKE ALL ON FUNCTION queen.dlq_send_repair(uuid) FROM PUBLIC;
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_plan({plan_id})
 -- Test: SELECT queen.dlq_widen(:id);
 CREATE FUNCTION queen.dlq_widen(plan_id uuid)
     RETURNS jsonb
@@ -7679,7 +7315,6 @@ REVOKE ALL ON FUNCTION queen.dlq_widen(uuid) FROM PUBLIC;
 -- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
 --        waits 50 ms for a lock is undone, and tried again later.
 -- Read-only: no
--- Router: each
 -- Test: CALL queen.run_replays(0);
 CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
@@ -7703,7 +7338,6 @@ REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
 -- Tables: queen.trace, queen.trace_name (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 CREATE FUNCTION queen.delete_traces(older_than interval)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -7736,7 +7370,6 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.record_trace(:partition_id, 'a', '1');
 CREATE FUNCTION queen.record_trace(
     partition_id uuid,
@@ -7772,7 +7405,6 @@ REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) 
 -- Tables: queen.trace_name (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
     RETURNS TABLE (trace_name text, trace_count bigint, message_count bigint, last_seen_at timestamptz, total bigint)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50
@@ -7796,7 +7428,6 @@ REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
 -- Tables: queen.trace (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.traces(:id, 'a');
 CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
     RETURNS SETOF queen.trace_event
@@ -7824,7 +7455,6 @@ REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
 -- Tables: queen.trace, queen.trace_name (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards(); created_at DESC, id DESC
 CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
     RETURNS SETOF queen.trace_event
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
@@ -7840,11 +7470,11 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- Lists what is missing for production, each finding with its harm and the statement that mends it. Changes nothing.
 --
 -- Read the harm, and paste the statement into psql, in the same database and tenant. Those that call a function of queen need
--- queen_admin, and the others a superuser. With shards, call it on each shard. docs/guides/production.md has what needs a person.
+-- queen_admin, and the others a superuser. docs/guides/production.md has what needs a person.
 --
 -- Kinds for the server and the database, which only the default tenant gets:
 --
--- - original_defaults: nobody has called use_defaults.
+-- - queen_mq_defaults: queues have the defaults of Queen MQ, and nobody has called use_defaults. harm names the first ten.
 -- - not_preloaded: shared_preload_libraries does not begin with queen. Only citus may come before it.
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
@@ -7870,10 +7500,10 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --   maxSize and windowBuffer decides nothing, because some clients send all options with their defaults.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads. The same decisions
 --   count, and so does retentionSeconds 0.
--- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
+-- - copies_in_namespace: it gets the copies of a queue in the same namespace or task.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
--- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
+-- - shared_replays: it has several groups and the defaults of Queen MQ, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
 -- - ineffective_rules: it has deadLetterRules, but only workers and subscribers of queen's libraries read it, to which they do not
 --   apply. A group of workers counts if one of them has run within the last hour.
@@ -7887,7 +7517,6 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- Tables: queen.queue, queen.subscription, queen.worker_report, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it checks one server
 -- Inherits: configure_json since 0.4.0
 CREATE FUNCTION queen.checkup()
     RETURNS TABLE (kind text, subject text, harm text, statement text, needs_restart boolean)
@@ -7905,11 +7534,15 @@ DECLARE
 BEGIN
     IF is_default_tenant THEN
         RETURN QUERY
-        SELECT 'original_defaults', db,
-               'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
-               'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.7'');', false
-         WHERE queen.defaults() IS NULL;
+        SELECT 'queen_mq_defaults', db,
+               format('These queues have the defaults of Queen MQ, as has each one that HTTP creates: %s. They keep every message, '
+                      'give up on a failing one within seconds, and a new group over HTTP skips what is stored. After the statement, '
+                      'new queues DELETE settled messages after 7 days, and copies of dead letters after 30. '
+                      'Existing queues keep their options, and have their own findings.',
+                      string_agg(quote_literal(q.name), ', ' ORDER BY q.name)),
+               'SELECT queen.use_defaults();', false
+          FROM (SELECT q.name FROM queen.queue q WHERE q.tenant = me AND queen.defaults(q.name) IS NULL ORDER BY q.name LIMIT 10) q
+        HAVING count(*) > 0 AND NOT EXISTS (SELECT FROM queen.compatible_release WHERE release LIKE 'defaults %');
 
         -- The configuration of the server.
         RETURN QUERY
@@ -8132,27 +7765,6 @@ COMMENT ON FUNCTION queen.checkup() IS
 Example: SELECT kind, subject, statement FROM queen.checkup();';
 REVOKE ALL ON FUNCTION queen.checkup() FROM PUBLIC;
 
--- functions/maintain/compatibility.sql
-
--- Older function (for programs of 0.0.1): returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
---
--- Errors: None.
--- Example: SELECT queen.compatibility();
--- Tables: queen.compatible_release (read).
--- Locks: None.
--- Read-only: yes
--- Router: one; queen_shards.first_answering()
--- Inherits: configure_json since 0.2.0
-CREATE FUNCTION queen.compatibility()
-    RETURNS text
-    LANGUAGE c STABLE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_compatibility';
-
-COMMENT ON FUNCTION queen.compatibility() IS
-'Older function (for programs of 0.0.1): returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
-Example: SELECT queen.compatibility();';
-REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
-
 -- functions/maintain/current_tenant.sql
 
 -- Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
@@ -8166,7 +7778,6 @@ REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: maintenance since 0.3.0
 CREATE FUNCTION queen.current_tenant()
     RETURNS uuid
@@ -8195,7 +7806,6 @@ REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Test: SELECT queen.decode_segment(NULL);
 CREATE FUNCTION queen.decode_segment(segment bytea)
     RETURNS SETOF queen.frame
@@ -8209,18 +7819,17 @@ REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
 
 -- functions/maintain/defaults.sql
 
--- Returns the defaults that queen.use_defaults has chosen, or those with which a queue was created.
+-- Returns the recommended defaults, or tells whether a queue was created with them.
 --
 -- Arguments:
---   queue  Queue name. NULL, or a queue that does not exist, gives the choice of the database.
--- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. NULL for the original
---         defaults.
+--   queue  Queue name, or NULL. A queue that does not exist counts as one that HTTP creates now.
+-- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. It is the same in each
+--         database. NULL if the queue has the defaults of Queen MQ.
 -- Errors: None.
--- Example: SELECT queen.defaults() ->> 'version';
+-- Example: SELECT queen.defaults() -> 'queue';
 -- Tables: queen.compatible_release, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; CASE WHEN {queue} IS NULL THEN queen_shards.first_answering() ELSE queen_shards.of_queue({queue}) END
 -- Inherits: pop, pop_each, declare_jobs, configure_json since 0.4.0
 CREATE FUNCTION queen.defaults(queue text DEFAULT NULL)
     RETURNS jsonb
@@ -8228,8 +7837,8 @@ CREATE FUNCTION queen.defaults(queue text DEFAULT NULL)
     AS 'MODULE_PATHNAME', 'queen_defaults';
 
 COMMENT ON FUNCTION queen.defaults(text) IS
-'Returns the defaults that queen.use_defaults has chosen, or those with which a queue was created.
-Example: SELECT queen.defaults() ->> ''version'';';
+'Returns the recommended defaults, or tells whether a queue was created with them.
+Example: SELECT queen.defaults() -> ''queue'';';
 REVOKE ALL ON FUNCTION queen.defaults(text) FROM PUBLIC;
 
 -- functions/maintain/finish_restore.sql
@@ -8257,8 +7866,8 @@ REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
 
 -- Lists the functions and views of queen by task, or describes one of them.
 --
--- The list begins with the twelve functions that most programs need. Without an argument, it leaves out older functions,
--- and those for libraries, the console and the sidecar.
+-- The list begins with the twelve functions that most programs need. Without an argument, it leaves out
+-- those for libraries, the console and the sidecar.
 -- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
@@ -8270,7 +7879,6 @@ REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 CREATE FUNCTION queen.help(name text DEFAULT NULL)
     RETURNS SETOF text
     LANGUAGE plpgsql STABLE ROWS 100
@@ -8325,12 +7933,12 @@ BEGIN
         (1, 'Push messages', true, 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule run_timers'),
         (2, 'Consume messages', true, 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
         (3, 'Results and flows', true, 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
-        (4, 'Look at queues and messages', true, 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths backlog messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
+        (4, 'Look at queues and messages', true, 'status job job_counts workers queues partitions consumer_groups group_partitions partition_list depths backlog messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', true, 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase fail_jobs run_jobs_now run_now'),
-        (6, 'Handle dead letters', true, 'dlq_list_v2 dlq_list dlq_count dlq_failures_v2 dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
+        (6, 'Handle dead letters', true, 'dlq_list_v2 dlq_count dlq_failures_v2 dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export_v2'),
         (7, 'Replay many dead letters', true, 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', true, 'record_trace traces traces_by_name trace_names delete_traces'),
-        (9, 'Check and maintain', true, 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
+        (9, 'Check and maintain', true, 'verify maintain run_maintenance maintenance checkup current_tenant decode_segment defaults help key_problems oldest_transaction use_defaults'),
         (10, 'For library authors', false, 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
         (11, 'For the console', false, 'find_jobs find_names group_lag history key_history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
         (12, 'For the sidecar', false, 'depths_with_keys shorten_texts')),
@@ -8348,7 +7956,7 @@ BEGIN
           FROM described d
           LEFT JOIN listed l ON l.name = d.name
          WHERE strpos(lower(d.name || ' ' || d.comment), word) > 0
-           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE AND d.comment NOT LIKE 'Older function %')
+           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE)
                -- Functions without a task are public if a role other than queen_sidecar may call them.
            AND (l.name IS NOT NULL OR d.comment NOT LIKE 'Part of %' AND d.name NOT LIKE E'%\\_json' AND EXISTS (
                 SELECT FROM aclexplode(d.acl) a WHERE a.grantee <> a.grantor AND a.grantee::regrole::text <> 'queen_sidecar')))
@@ -8363,7 +7971,7 @@ BEGIN
     END IF;
     RETURN NEXT '';
     IF $1 IS NULL THEN
-        RETURN NEXT 'SELECT queen.help('''') also lists older functions, and those for libraries, the console and the sidecar.';
+        RETURN NEXT 'SELECT queen.help('''') also lists the functions for libraries, the console and the sidecar.';
     END IF;
     RETURN NEXT 'SELECT queen.help(''push'') describes one function or view.';
 END
@@ -8388,7 +7996,6 @@ REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: status since 0.2.0
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)
@@ -8419,7 +8026,6 @@ REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 -- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open. Only a partition
 --        whose retry pause the call has ended stays locked for its group.
 -- Read-only: no
--- Router: complete; queen_shards.all_shards()
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
@@ -8477,7 +8083,6 @@ REVOKE ALL ON FUNCTION queen.needed_keys() FROM PUBLIC;
 -- Example: SELECT queen.oldest_transaction();
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.oldest_transaction()
     RETURNS interval
     LANGUAGE sql VOLATILE SECURITY DEFINER
@@ -8516,7 +8121,6 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
 -- Locks: A push to a partition without messages may wait for the current step, which takes at most about 250 ms.
 -- Read-only: no
--- Router: each
 -- Inherits: maintain since 0.1.0
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
@@ -8527,74 +8131,31 @@ COMMENT ON PROCEDURE queen.run_maintenance(int, jsonb) IS
 Example: CALL queen.run_maintenance();';
 REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
 
--- functions/maintain/set_compatibility.sql
-
--- Older function (for programs of 0.0.1): gives this database the behaviour of that release, or with NULL the current one.
--- Affects all tenants.
---
--- It is for programs that were written against 0.0.1. The update from that release calls it for you, and dumps keep the
--- choice. It applies to all sessions from the commit on. Existing queues keep their options, and options that you pass
--- always count. With the behaviour of 0.0.1:
--- - A new queue has parallel none, unless you set queen.default_parallel, and retryBackoff none.
--- - Setting retentionSeconds or completedRetentionSeconds does not turn on retentionEnabled, also over HTTP. If that is
---   off, queen.configure sends a NOTICE.
--- - A partition that retention has emptied stays, with its id and offsets.
--- - An unknown status of an acknowledgment counts as failed, with a WARNING, instead of raising 22023.
--- - A replay is a duplicate if the destination has a message with the id `dlq:<id>`, even with dedupWindowSeconds 0.
--- - The error after maxDeliveries, from which the fingerprint follows, ends with `never settled` instead of
---   `never acknowledged`.
--- - queen.messages with `max_rows => NULL` returns 200 messages. For all, pass 2147483647.
---
--- With shards, call it on each shard; a router reports the choice of the first that answers. On a router, the value default of
--- queen.default_parallel counts as not set.
---
--- Arguments:
---   release  '0.0.1' for the behaviour of that release. NULL, or the number of a later release, for the current behaviour.
--- Result: The same as in queen.compatibility.
--- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.set_compatibility(NULL);
--- Tables: queen.compatible_release (inserted, deleted).
--- Locks: May wait for another transaction that has called this function.
--- Read-only: no
--- Router: refused; each shard has its own choice
-CREATE FUNCTION queen.set_compatibility(release text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_set_compatibility';
-
-COMMENT ON FUNCTION queen.set_compatibility(text) IS
-'Older function (for programs of 0.0.1): gives this database the behaviour of that release, or with NULL the current one.
-Affects all tenants.
-Example: SELECT queen.set_compatibility(NULL);';
-REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
-
 -- functions/maintain/use_defaults.sql
 
--- Gives this database the settings that we recommend, and says what they change. Affects all tenants.
+-- Gives the recommended defaults to queues that HTTP creates, too. Affects all tenants.
 --
--- New queues then retry for about an hour, and delete messages after 7 days if every group has settled them. Existing queues
--- and explicit values stay. The page Defaults of the reference lists all settings. Dumps keep the choice.
---
--- With shards, call it on each shard. On a router, the value new of queen.default_subscription_mode counts as not set.
+-- Without this call, those queues get the defaults of Queen MQ, which its clients expect. Queues that SQL, a library or the
+-- console creates need no call. Existing queues keep their options, but all count failures for each message from now on.
+-- See docs/reference/defaults.md. Dumps keep the choice.
 --
 -- Arguments:
---   version  '0.7', the earlier '0.6', '0.5' or '0.4', or NULL for the original defaults.
--- Result: A line for each setting.
+--   version  Leave it out. NULL withdraws the choice, and '0.4' to '0.7' all make it.
+-- Result: One line that says what holds.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.use_defaults('0.7');
+-- Example: SELECT queen.use_defaults();
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
--- Router: refused; each shard has its own choice
 -- Test: SELECT queen.use_defaults(NULL);
-CREATE FUNCTION queen.use_defaults(version text)
+CREATE FUNCTION queen.use_defaults(version text DEFAULT '0.7')
     RETURNS SETOF text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 20
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
     AS 'MODULE_PATHNAME', 'queen_use_defaults';
 
 COMMENT ON FUNCTION queen.use_defaults(text) IS
-'Gives this database the settings that we recommend, and says what they change. Affects all tenants.
-Example: SELECT queen.use_defaults(''0.7'');';
+'Gives the recommended defaults to queues that HTTP creates, too. Affects all tenants.
+Example: SELECT queen.use_defaults();';
 REVOKE ALL ON FUNCTION queen.use_defaults(text) FROM PUBLIC;
 
 -- functions/maintain/verify.sql
@@ -8614,7 +8175,6 @@ REVOKE ALL ON FUNCTION queen.use_defaults(text) FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: complete; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.verify();
 CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
     RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
@@ -8646,7 +8206,6 @@ REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
 -- Tables: queen.processed_message, queen.processed_in_group (read).
 -- Locks: None.
 -- Read-only: no
--- Router: refused; the completion must commit with the caller's work
 -- Test: SELECT queen.begin_once('c', '{}', 'billing');
 CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_group text)
     RETURNS json
@@ -8673,7 +8232,6 @@ REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
 -- Tables: queen.ready, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_events, pop_jobs since 0.5.0
 CREATE FUNCTION queen.count_blocked_keys(queue text, consumer_group text DEFAULT NULL)
     RETURNS bigint
@@ -8708,8 +8266,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                   - ignore: types that the group ignores, although it has handled them before, or has *.
 --                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
 --                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
---                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
---                     type that results without this rule gets the event with that type.
+--                     ce-type may have any case, and a quoted or percent-encoded value.
 --                   - ordered (true): the events of a partition come one after the other.
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
@@ -8729,7 +8286,6 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.declare_events(
     queue text,
     consumer_group text,
@@ -8780,7 +8336,6 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 -- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.2.0
 CREATE FUNCTION queen.declare_jobs(queue text, consumer_group text DEFAULT '__QUEUE_MODE__', settings jsonb DEFAULT '{}')
     RETURNS jsonb
@@ -8809,7 +8364,6 @@ REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
 -- Tables: Those of ack.
 -- Locks: Those of ack_lease.
 -- Read-only: no
--- Router: refused; it refuses begin_once, too
 -- Test: SELECT queen.fail_once(:id, '{}', '{"error": "e"}');
 CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
     RETURNS bigint
@@ -8845,7 +8399,6 @@ REVOKE ALL ON FUNCTION queen.fail_once(uuid, uuid[], json) FROM PUBLIC;
 -- Tables: Those of ack and process_once.
 -- Locks: Those of ack_lease, and then those of process_once.
 -- Read-only: no
--- Router: refused; the completion must commit with the caller's work
 -- Test: SELECT queen.finish_once(pg_catalog.pg_current_xact_id()::pg_catalog.text, 'c', '{}', 'billing', :id);
 CREATE FUNCTION queen.finish_once(
     transaction text,
@@ -8882,7 +8435,6 @@ REVOKE ALL ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, js
 -- Tables: queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 CREATE FUNCTION queen.has_handler(queue text, consumer_group text, job_type text, worker text)
     RETURNS boolean
@@ -8911,7 +8463,6 @@ REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
 -- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop since 0.3.0
 CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
     RETURNS boolean
@@ -8939,7 +8490,6 @@ REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
 -- Tables: queen.queue, queen.subscription, queen.first_wait (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_each since 0.4.0
 CREATE FUNCTION queen.job_setup(
     queue text,
@@ -8976,7 +8526,6 @@ REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
 -- Locks: At the start, or if the queue has another limit: the name of the queue, as in declare_jobs.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.3.0
 CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_limit integer, period_seconds integer)
     RETURNS TABLE (status text, again_in double precision)
@@ -9013,7 +8562,6 @@ REVOKE ALL ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) FR
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: schedule since 0.3.0
 CREATE FUNCTION queen.keep_schedule(
     worker text,
@@ -9044,7 +8592,7 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. So they do after a retry with a delay and no reason, which counts in deferrals without order.
---   Before the defaults 0.7, that retry splits an ordered batch.
+--   In a queue that counts for each batch, as Queen MQ does, that retry splits an ordered batch.
 -- - An event of the group that has no handler in settings is left to a living worker that has reported its type
 --   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
 --   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
@@ -9067,7 +8615,6 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 -- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count, queen.ignored_event (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.pop_events('events', 'g', '{"handlers": [{"types": ["a"]}]}');
 CREATE FUNCTION queen.pop_events(
     queue text,
@@ -9108,7 +8655,6 @@ REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
 -- Tables: Those of pop and declare_jobs.
 -- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: pop, pop_each since 0.4.0
 -- Test: SELECT queen.pop_jobs('nowhere');
 CREATE FUNCTION queen.pop_jobs(
@@ -9149,7 +8695,6 @@ REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM 
 -- Tables: queen.cursor, queen.delivery, queen.segment, queen.worker_report (read); queen.refused_job, queen.rate_window (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 -- Inherits: pop, pop_each since 0.4.0
 -- Test: SELECT queen.refuse_job(:id, 't', 'w', 'j');
 CREATE FUNCTION queen.refuse_job(
@@ -9189,7 +8734,6 @@ REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM P
 -- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
 -- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
 -- Read-only: no
--- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
 -- Inherits: pop since 0.2.0
 CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
     RETURNS void
@@ -9203,7 +8747,7 @@ REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLI
 
 -- functions/console/dlq_list_json.sql
 
--- Returns the same as queen.dlq_list, as one JSON text.
+-- Returns the same as queen.dlq_list_v2 without a partition, as one JSON text.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -9222,12 +8766,11 @@ REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLI
 --                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. blocksKey tells whether it blocks its key. A page has at most 16 MiB.
--- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Errors: The same as in queen.dlq_list_v2; 22023 (negative payload_chars).
 -- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
--- Tables: The same as in queen.dlq_list.
--- Locks: The same as in queen.dlq_list.
+-- Tables: The same as in queen.dlq_list_v2.
+-- Locks: The same as in queen.dlq_list_v2.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_list_json(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
@@ -9247,7 +8790,7 @@ CREATE FUNCTION queen.dlq_list_json(
     AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
 
 COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
-'Returns the same as queen.dlq_list, as one JSON text.
+'Returns the same as queen.dlq_list_v2 without a partition, as one JSON text.
 Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
 REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
 
@@ -9266,7 +8809,6 @@ REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, t
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
 -- Test: SELECT queen.dlq_record_json(:id);
 CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
     RETURNS text
@@ -9286,16 +8828,15 @@ REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
 --   search    A whole message id or timer key, or a part of the other texts, in which upper and lower case are the same.
 --   redacted  If true, take job types from payloads as queen.messages redacts them.
 -- Result: {"scheduled", "retrying", "schedules", "failures"}, each with at most 5 entries.
---         - scheduled, retrying: as queen.job_json writes them. Only the 1000 retries that are due first are searched.
+--         - scheduled, retrying: jobs as in queen.job. Only the 1000 retries that are due first are searched.
 --         - schedules: {"queue", "name"}.
 --         - failures: {"queue", "group", "fingerprint", "jobType", "error", "count"}. Only the newest error of the first 200
---           rows of queen.dlq_failures is searched.
+--           rows of queen.dlq_failures_v2 is searched.
 -- Errors: None.
 -- Example: SELECT queen.find_jobs('timeout');
--- Tables: Those of jobs and dlq_failures.
+-- Tables: Those of list_jobs and dlq_failures_v2.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
     RETURNS json
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
@@ -9322,7 +8863,8 @@ BEGIN
                  UNION
                 SELECT t.queue, t.timer_key FROM queen.timer t WHERE t.message_id = id AND t.tenant IS NOT DISTINCT FROM me)
             SELECT coalesce(json_agg(j.job), '[]')
-              FROM (SELECT queen.job_json(j) AS job FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
+              FROM (SELECT queen.job_with_reason(j) AS job
+                      FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
                      ORDER BY j.due_at LIMIT 5) j),
         'retrying', (
             SELECT coalesce(json_agg(queen.job_with_reason(j)), '[]')
@@ -9336,7 +8878,7 @@ BEGIN
             SELECT coalesce(json_agg(f), '[]')
               FROM (SELECT f.queue, f.consumer_group AS "group", f.fingerprint, f.job AS "jobType", f.error,
                            f.pending + f.approved AS count
-                      FROM queen.dlq_failures(max_rows => 200) f
+                      FROM queen.dlq_failures_v2(max_rows => 200) f
                      WHERE strpos(lower(concat_ws(chr(10), f.job, f.error)), needle) > 0 LIMIT 5) f));
 END
 $$;
@@ -9359,7 +8901,6 @@ REVOKE ALL ON FUNCTION queen.find_jobs(text, boolean) FROM PUBLIC;
 -- Tables: queen.queue, queen.subscription, queen.partition (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
     RETURNS json
     LANGUAGE sql STABLE SECURITY DEFINER
@@ -9411,7 +8952,6 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
                    partition_ids uuid[], due bigint, due_since timestamptz, reason text, workers int)
@@ -9443,7 +8983,6 @@ REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
 -- Tables: queen.count_history, queen.queue, queen.subscription (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.of_queue_or_all({queue})
 -- Test: SELECT queen.history();
 CREATE FUNCTION queen.history(
     queue text DEFAULT NULL,
@@ -9528,10 +9067,9 @@ REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM 
 --           offset is null if the failed message has another key, or if its dead letter is gone and it is not on this page.
 -- Errors: 22023 (max_rows is not between 0 and 200); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.key_history('orders', 'Default', max_rows => 5);
--- Tables: Those of message_life and jobs; queen.event_type (read).
+-- Tables: Those of message_life and list_jobs; queen.event_type (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: message_life since 0.5.0
 CREATE FUNCTION queen.key_history(
     queue text,
@@ -9623,7 +9161,6 @@ REVOKE ALL ON FUNCTION queen.key_history(text, text, bigint, int, boolean) FROM 
 -- Tables: Those of message_outcomes; queen.ignored_event, queen.missed_count, queen.version_history (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: message_outcomes since 0.5.0
 -- Test: SELECT queen.message_endings(:partition_id, 0);
 CREATE FUNCTION queen.message_endings(partition_id uuid, at_offset bigint)
@@ -9673,7 +9210,6 @@ REVOKE ALL ON FUNCTION queen.message_endings(uuid, bigint) FROM PUBLIC;
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: messages since 0.1.0
 -- Test: SELECT queen.message_groups(:id, 0);
 CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
@@ -9740,7 +9276,6 @@ REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 --         (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.message_life(:id, 0);
 CREATE FUNCTION queen.message_life(partition_id uuid, at_offset bigint, redacted boolean DEFAULT false)
     RETURNS json
@@ -9873,7 +9408,6 @@ REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 -- Tables: Those of job_result.
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Inherits: message_groups since 0.3.0
 -- Test: SELECT queen.message_outcomes(:id, 0);
 CREATE FUNCTION queen.message_outcomes(partition_id uuid, at_offset bigint)
@@ -9914,7 +9448,6 @@ REVOKE ALL ON FUNCTION queen.message_outcomes(uuid, bigint) FROM PUBLIC;
 -- Tables: Those of depths; queen.dlq_tally, queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.queue_status(
     queue text,
     consumer_group text DEFAULT NULL,
@@ -10013,7 +9546,6 @@ REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int
 -- Tables: Those of queen.depths; queen.dlq_tally (read); queen.count_history (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: no
--- Router: repeatable; queen_shards.all_shards()
 CREATE FUNCTION queen.record_counts(all_tenants boolean DEFAULT false)
     RETURNS void
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -10111,7 +9643,6 @@ REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
 -- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_partition({partition_id}::text)
 -- Test: SELECT queen.record_reveal(:id, 0);
 CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
     RETURNS boolean
@@ -10155,7 +9686,6 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.tail_messages('orders');
 CREATE FUNCTION queen.tail_messages(
     queue text,
@@ -10187,7 +9717,6 @@ REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The same as in queen.ack_batch.
 -- Read-only: no
--- Router: items; partitionId; queen.ack_batch_json({part}, $4)
 CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -10218,7 +9747,6 @@ REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 --        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
 --        order, so such calls cannot deadlock.
 -- Read-only: no
--- Router: items; acknowledgments; queen.ack_many_json({part})
 CREATE FUNCTION queen.ack_many_json(requests text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
@@ -10245,7 +9773,6 @@ REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
 -- Tables: The same as in queen.configure.
 -- Locks: The same as in queen.configure.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: configure since 0.1.0
 CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
     RETURNS text
@@ -10264,14 +9791,13 @@ REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
 -- Result: The columns of depths, and these, which are NULL without a group:
 --         - late_keys: the partitions that are not blocked, and whose first unsettled message has waited for over 5 minutes.
 --         - unserved_keys: those of them that a consumer could have taken for 5 minutes.
---         - few_keys_late: whether only a few keys are late, while others flow. only_warns: and the defaults make that a warning.
+--         - few_keys_late: whether only a few keys are late, while others flow.
 --         - blocked_keys, blocked_waiting, blocked_since: as in the view blocked_groups.
 --         - worst_late_pid, worst_blocked_pid: internal id of the partition in which the most messages wait.
 -- Example: SELECT queue, consumer_group, late_keys FROM queen.depths_with_keys();
 -- Tables: Those of depths; queen.dead_letter_record, queen.outcome, queen.ignored_event (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: all; queen_shards.all_shards()
 -- Inherits: depths since 0.6.0
 CREATE FUNCTION queen.depths_with_keys()
     RETURNS TABLE (queue text, consumer_group text, partitions bigint, messages bigint, pending bigint, processing bigint,
@@ -10279,7 +9805,7 @@ CREATE FUNCTION queen.depths_with_keys()
                    active_leases bigint, leased_partitions bigint, settled bigint, partitions_pending bigint,
                    partitions_with_messages bigint, due bigint, due_since timestamptz, reason text, workers int, failing bigint,
                    failing_since timestamptz, retries bigint, late_keys bigint, unserved_keys bigint, few_keys_late boolean,
-                   only_warns boolean, worst_late_pid bigint, blocked_keys bigint, blocked_waiting bigint,
+                   worst_late_pid bigint, blocked_keys bigint, blocked_waiting bigint,
                    blocked_since timestamptz, worst_blocked_pid bigint)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths_with_keys';
@@ -10311,7 +9837,6 @@ REVOKE ALL ON FUNCTION queen.depths_with_keys() FROM PUBLIC;
 --         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
 -- Read-only: yes
--- Router: items; queue; queen.due_json({part})
 CREATE FUNCTION queen.due_json(watches text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -10321,38 +9846,6 @@ COMMENT ON FUNCTION queen.due_json(text) IS
 'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
 Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
 REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
-
--- functions/sidecar/job_json.sql
-
--- Returns a row of queen.jobs in the format of the HTTP API.
---
--- Arguments:
---   job  The row.
--- Errors: None.
--- Example: SELECT queen.job_json(j) FROM queen.jobs('running') j;
--- Tables: None.
--- Locks: None.
--- Read-only: yes
--- Router: local
--- Test: SELECT queen.job_json(NULL);
-CREATE FUNCTION queen.job_json(job queen.job_entry)
-    RETURNS json
-    LANGUAGE sql STABLE
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-    SELECT json_build_object(
-               'state', $1.state, 'queue', $1.queue, 'group', $1.consumer_group, 'partition', $1.partition,
-               'partitionId', $1.partition_id, 'offset', $1."offset", 'messageId', $1.message_id,
-               'transactionId', $1.transaction_id, 'timerKey', $1.timer_key, 'jobType', $1.job_type, 'attempt', $1.attempt,
-               'error', $1.error, 'traceback', $1.traceback, 'failedAt', $1.failed_at, 'dueAt', $1.due_at,
-               'runningSince', $1.running_since, 'leaseExpiresAt', $1.lease_expires_at, 'worker', $1.worker,
-               'ordered', $1.is_ordered)
-$$;
-
-COMMENT ON FUNCTION queen.job_json(queen.job_entry) IS
-'Returns a row of queen.jobs in the format of the HTTP API.
-Example: SELECT queen.job_json(j) FROM queen.jobs(''running'') j;';
-REVOKE ALL ON FUNCTION queen.job_json(queen.job_entry) FROM PUBLIC;
 
 -- functions/sidecar/limit_to.sql
 
@@ -10369,7 +9862,6 @@ REVOKE ALL ON FUNCTION queen.job_json(queen.job_entry) FROM PUBLIC;
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it calls the shards with a role that reaches all queues
 CREATE FUNCTION queen.limit_to(role text, push_to text[] DEFAULT NULL)
     RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE
@@ -10412,7 +9904,6 @@ REVOKE ALL ON FUNCTION queen.limit_to(text, text[]) FROM PUBLIC;
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.pop_json(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',
@@ -10457,7 +9948,6 @@ REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, 
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 -- Read-only: no
--- Router: any; shard
 CREATE FUNCTION queen.pop_matching_json(
     namespace text DEFAULT NULL,
     task text DEFAULT NULL,
@@ -10494,7 +9984,6 @@ REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, 
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 -- Read-only: no
--- Router: items; queue; queen.push_batch_json({part})
 CREATE FUNCTION queen.push_batch_json(items text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -10520,7 +10009,6 @@ REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
 -- Tables: The same as in queen.renew_lease.
 -- Locks: The same as in queen.renew_lease.
 -- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
 CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
@@ -10546,7 +10034,6 @@ REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
 -- Tables: queen.queue_grant (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: refused; it has no services
 -- Inherits: limit_to since 0.6.0
 CREATE FUNCTION queen.require_grant(privilege text, queue text, consumer_group text)
     RETURNS void
@@ -10574,7 +10061,6 @@ REVOKE ALL ON FUNCTION queen.require_grant(text, text, text) FROM PUBLIC;
 -- Tables: queen.actor_name (written).
 -- Locks: The person's row.
 -- Read-only: no
--- Router: one; 0
 CREATE FUNCTION queen.set_actor_name(actor text, name text, as_of timestamptz DEFAULT NULL)
     RETURNS boolean
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -10615,7 +10101,6 @@ REVOKE ALL ON FUNCTION queen.set_actor_name(text, text, timestamptz) FROM PUBLIC
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: dlq_list_json since 0.2.0
 -- Test: SELECT queen.shorten_texts('1', 1);
 CREATE FUNCTION queen.shorten_texts(item jsonb, items bigint)
@@ -10666,7 +10151,6 @@ REVOKE ALL ON FUNCTION queen.shorten_texts(jsonb, bigint) FROM PUBLIC;
 -- Tables: queen.timer (written, deleted from); queen.queue (read).
 -- Locks: The rows of the timers, in ascending order, until the transaction ends.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
@@ -10697,7 +10181,6 @@ REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
 -- Tables: The same as in queen.transaction.
 -- Locks: The same as in queen.transaction.
 -- Read-only: no
--- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
@@ -10735,7 +10218,6 @@ REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 -- Tables: queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: own
 -- Test: CALL queen.wait_changes(NULL, 0);
 CREATE PROCEDURE queen.wait_changes(
     since text,
@@ -10833,25 +10315,6 @@ COMMENT ON FUNCTION queen.blocking_dead_letter(bigint, bigint) IS
 'Part of message_life and key_history: returns the open dead letter that blocks a key for a group, or NULL.
 Example: SELECT queen.blocking_dead_letter(1, 1);';
 REVOKE ALL ON FUNCTION queen.blocking_dead_letter(bigint, bigint) FROM PUBLIC;
-
--- functions/internal/cancel_after.sql
-
--- Part of a router's logins: cancels the running statement after a time. Returns whether the time of the last call has run out.
---
--- Arguments:
---   seconds  0 only ends the last call's timer.
--- Example: SELECT queen.cancel_after(0);
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.cancel_after(seconds int)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_cancel_after';
-
-COMMENT ON FUNCTION queen.cancel_after(int) IS
-'Part of a router''s logins: cancels the running statement after a time. Returns whether the time of the last call has run out.
-Example: SELECT queen.cancel_after(0);';
-REVOKE ALL ON FUNCTION queen.cancel_after(int) FROM PUBLIC;
 
 -- functions/internal/check_note.sql
 
@@ -10951,7 +10414,7 @@ REVOKE ALL ON FUNCTION queen.commonest_failure(bigint) FROM PUBLIC;
 -- The trigger also fires for a row that a restore or logical replication brings.
 --
 -- Errors: None.
--- Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger
+-- Example: SELECT queen.use_defaults();  -- fires the trigger
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.compatibility_changed()
@@ -10961,7 +10424,7 @@ CREATE FUNCTION queen.compatibility_changed()
 
 COMMENT ON FUNCTION queen.compatibility_changed() IS
 'Part of the table compatible_release: tells all sessions that it has changed.
-Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger';
+Example: SELECT queen.use_defaults();  -- fires the trigger';
 REVOKE ALL ON FUNCTION queen.compatibility_changed() FROM PUBLIC;
 
 CREATE TRIGGER compatibility_changed AFTER INSERT OR UPDATE OR DELETE ON queen.compatible_release
@@ -10975,7 +10438,7 @@ ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed
 -- Arguments:
 --   me        The current tenant.
 --   now       The time of the call.
---   failures  Rows of queen.dlq_failures.
+--   failures  Rows of queen.dlq_failures_v2.
 -- Example: SELECT * FROM queen.dead_letter_problems(queen.current_tenant(), CURRENT_TIMESTAMP, '{}');
 -- Read-only: yes
 CREATE FUNCTION queen.dead_letter_problems(me uuid, now timestamptz, failures queen.dlq_failure[])
@@ -11068,7 +10531,6 @@ REVOKE ALL ON FUNCTION queen.dead_letter_problems(uuid, timestamptz, queen.dlq_f
 -- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: queues, consumer_groups since 0.1.0
 CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
@@ -11262,11 +10724,10 @@ ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
 --   job     The job type, or NULL for any.
 --   error   A part of the error text, in any case, or NULL for any.
 --   path    A path whose first result in the payload is neither missing nor false nor null, or NULL for any payload.
--- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list() d;
+-- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list_v2() d;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: dlq_list_json since 0.2.0
 -- Test: SELECT queen.dlq_matches(NULL, NULL, NULL, NULL);
 CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
@@ -11284,7 +10745,7 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) IS
 'Part of lists and exports: returns whether a listed dead letter passes the filters that have no index.
-Example: SELECT queen.dlq_matches(d, NULL, ''timeout'', ''$.order == 1040'') FROM queen.dlq_list() d;';
+Example: SELECT queen.dlq_matches(d, NULL, ''timeout'', ''$.order == 1040'') FROM queen.dlq_list_v2() d;';
 REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) FROM PUBLIC;
 
 -- functions/internal/dlq_overtaken.sql
@@ -11336,7 +10797,7 @@ REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 
 -- functions/internal/dlq_record_reveal.sql
 
--- Part of dlq_export: records in the audit log that a person reads dead letters which viewers see redacted.
+-- Part of dlq_export_v2: records in the audit log that a person reads dead letters which viewers see redacted.
 --
 -- Arguments:
 --   ids  Ids of the dead letters. Each of their queues gets one event.
@@ -11344,7 +10805,6 @@ REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 -- Tables: queen.dead_letter_record (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
--- Router: one; queen_shards.of_dead_letters({ids})
 -- Test: SELECT queen.dlq_record_reveal('{}');
 CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
     RETURNS void
@@ -11360,7 +10820,7 @@ CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
 $$;
 
 COMMENT ON FUNCTION queen.dlq_record_reveal(uuid[]) IS
-'Part of dlq_export: records in the audit log that a person reads dead letters which viewers see redacted.
+'Part of dlq_export_v2: records in the audit log that a person reads dead letters which viewers see redacted.
 Example: SELECT queen.dlq_record_reveal(ARRAY[id]) FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_record_reveal(uuid[]) FROM PUBLIC;
 
@@ -11518,7 +10978,6 @@ REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
 -- Tables: queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_selection({ids}, {filter})
 CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
     RETURNS uuid[]
     LANGUAGE sql STABLE SECURITY DEFINER
@@ -11647,25 +11106,6 @@ COMMENT ON FUNCTION queen.flow_row(uuid) IS
 'Part of flow_state: reads one flow, without checking the grants of a service.
 Example: SELECT * FROM queen.flow_row(NULL);';
 REVOKE ALL ON FUNCTION queen.flow_row(uuid) FROM PUBLIC;
-
--- functions/internal/follows_rule.sql
-
--- Part of status and of the lists of jobs: returns whether the defaults of the database have a rule.
---
--- Arguments:
---   rule  The name of a variant of queen-core's Rule.
--- Example: SELECT queen.follows_rule('WaitReasonIsError');
--- Tables: queen.compatible_release (read).
--- Locks: None.
-CREATE FUNCTION queen.follows_rule(rule text)
-    RETURNS boolean
-    LANGUAGE c STABLE STRICT PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_follows_rule';
-
-COMMENT ON FUNCTION queen.follows_rule(text) IS
-'Part of status and of the lists of jobs: returns whether the defaults of the database have a rule.
-Example: SELECT queen.follows_rule(''WaitReasonIsError'');';
-REVOKE ALL ON FUNCTION queen.follows_rule(text) FROM PUBLIC;
 
 -- functions/internal/grants_changed.sql
 
@@ -11989,7 +11429,7 @@ CREATE FUNCTION queen.job_problems(me uuid, now timestamptz, groups jsonb)
 BEGIN
     RETURN QUERY
     WITH place AS MATERIALIZED (SELECT * FROM jsonb_to_recordset(groups) g(queue text, consumer_group text, total_lag bigint))
-    (SELECT CASE WHEN w.cannot_work OR queen.defaults() #> '{worker, stuckSlotsWarn}' = 'true' THEN 'warning' ELSE 'info' END,
+    (SELECT 'warning',
             w.stuck::numeric + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
                 'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
                 'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,
@@ -12072,11 +11512,11 @@ REVOKE ALL ON FUNCTION queen.job_type_of(jsonb) FROM PUBLIC;
 
 -- functions/internal/job_with_reason.sql
 
--- Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+-- Part of job, find_jobs and key_history: returns a job as JSON, with "waitReason" if a consumer has said why it waits.
 --
 -- Arguments:
---   job  A row of queen.jobs.
--- Example: SELECT queen.job_with_reason(j) FROM queen.jobs('retrying') j;
+--   job  A row of received_jobs or scheduled_job.
+-- Example: SELECT queen.job_with_reason(j) FROM queen.received_jobs('retrying') j;
 -- Tables: queen.partition, queen.subscription, queen.wait_reason (read).
 -- Locks: None.
 CREATE FUNCTION queen.job_with_reason(job queen.job_entry)
@@ -12085,22 +11525,26 @@ CREATE FUNCTION queen.job_with_reason(job queen.job_entry)
     SET search_path = pg_catalog, pg_temp
     AS $$
 DECLARE
-    plain constant json := queen.job_json(job);
-    said  constant text := (
-        SELECT w.reason
+    said constant jsonb := (
+        SELECT jsonb_build_object('waitReason', w.reason)
           FROM queen.partition p
           JOIN queen.subscription s ON s.qid = p.qid AND s.name = job.consumer_group
           JOIN queen.wait_reason w ON (w.gid, w.pid, w.at_offset, w.due_at) = (s.gid, p.pid, job."offset", job.due_at)
          WHERE p.partition_id = job.partition_id LIMIT 1);
 BEGIN
-    -- jsonb would reorder the keys.
-    RETURN coalesce((left(plain::text, -1) || ', "waitReason" : ' || to_json(said)::text || '}')::json, plain);
+    RETURN coalesce(said, '{}') || jsonb_build_object(
+        'state', job.state, 'queue', job.queue, 'group', job.consumer_group, 'partition', job.partition,
+        'partitionId', job.partition_id, 'offset', job."offset", 'messageId', job.message_id,
+        'transactionId', job.transaction_id, 'timerKey', job.timer_key, 'jobType', job.job_type, 'attempt', job.attempt,
+        'error', job.error, 'traceback', job.traceback, 'failedAt', job.failed_at, 'dueAt', job.due_at,
+        'runningSince', job.running_since, 'leaseExpiresAt', job.lease_expires_at, 'worker', job.worker,
+        'ordered', job.is_ordered);
 END
 $$;
 
 COMMENT ON FUNCTION queen.job_with_reason(queen.job_entry) IS
-'Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
-Example: SELECT queen.job_with_reason(j) FROM queen.jobs(''retrying'') j;';
+'Part of job, find_jobs and key_history: returns a job as JSON, with "waitReason" if a consumer has said why it waits.
+Example: SELECT queen.job_with_reason(j) FROM queen.received_jobs(''retrying'') j;';
 REVOKE ALL ON FUNCTION queen.job_with_reason(queen.job_entry) FROM PUBLIC;
 
 -- functions/internal/keeps_history.sql
@@ -12170,7 +11614,7 @@ BEGIN
                'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                              ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
                              * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}')
-               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.follows_rule('FewLateKeysOnlyWarn')
+               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL
                        THEN jsonb_build_object('text', k.keys -> 'keysText') ELSE '{}' END)::json
       FROM jsonb_to_recordset(groups) g(
                severity text, harm numeric, queue text, consumer_group text, due bigint, overdue_at timestamptz, reason text,
@@ -12465,7 +11909,6 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.ready FOR EACH STATEMENT
 -- Tables: queen.segment, queen.partition, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: partitions, group_partitions since 0.1.0
 -- Test: SELECT queen.offset_before(1, -1, 0, '2026-01-01');
 CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
@@ -12582,7 +12025,6 @@ REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Router: local
 -- Inherits: search_messages since 0.2.0
 CREATE FUNCTION queen.payload_filter(path text)
     RETURNS jsonpath
@@ -12735,7 +12177,6 @@ DECLARE
     after_key    constant text := coalesce(left(after, -20), '');
     after_offset constant bigint := right(after, 19);
     wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
-    reason_is_error constant boolean := queen.follows_rule('WaitReasonIsError');
 BEGIN
     RETURN QUERY
     WITH keyed AS (
@@ -12754,7 +12195,7 @@ BEGIN
           FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
          CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
     page AS MATERIALIZED (
-        SELECT s.*, f.job, coalesce(f.error, CASE WHEN reason_is_error THEN w.reason END) AS error, f.traceback, f.failed_at
+        SELECT s.*, f.job, coalesce(f.error, w.reason) AS error, f.traceback, f.failed_at
           FROM single s
           LEFT JOIN LATERAL (
                SELECT * FROM queen.failed_attempt f
@@ -13390,7 +12831,6 @@ REVOKE ALL ON FUNCTION queen.resolve_job(text, uuid) FROM PUBLIC;
 -- Tables: Those of job_result; queen.watched_job (read).
 -- Locks: None.
 -- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
 -- Inherits: schedules since 0.3.0
 -- Test: SELECT queen.run_state('orders', :id);
 CREATE FUNCTION queen.run_state(queue text, message_id uuid, OUT state text, OUT outcome text)
@@ -13551,7 +12991,7 @@ REVOKE ALL ON FUNCTION queen.setup_problems(uuid, timestamptz, text[]) FROM PUBL
 
 -- functions/internal/short_error.sql
 
--- Part of dlq_failures and status: cuts an error so that its cause stays.
+-- Part of dlq_failures_v2 and status: cuts an error so that its cause stays.
 --
 -- Arguments:
 --   error      A stored error. Its cause is in a line that begins with "caused by: ".
@@ -13569,7 +13009,7 @@ CREATE FUNCTION queen.short_error(error text, max_chars int)
 $$;
 
 COMMENT ON FUNCTION queen.short_error(text, int) IS
-'Part of dlq_failures and status: cuts an error so that its cause stays.
+'Part of dlq_failures_v2 and status: cuts an error so that its cause stays.
 Example: SELECT queen.short_error(error, 200) FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 
@@ -15045,7 +14485,6 @@ GRANT EXECUTE ON FUNCTION queen.disk_space() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job(text, uuid, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_counts(text, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.jobs(text, text, text, text, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
@@ -15083,11 +14522,8 @@ GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_
 GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
@@ -15117,7 +14553,6 @@ GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, que
 GRANT EXECUTE ON FUNCTION queen.traces(uuid, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces_by_name(text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.checkup() TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
@@ -15126,7 +14561,6 @@ GRANT EXECUTE ON FUNCTION queen.key_problems() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.use_defaults(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer, queen_service;
@@ -15164,7 +14598,6 @@ GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths_with_keys() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.job_json(queen.job_entry) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.limit_to(text, text[]) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)

@@ -15,8 +15,8 @@ BEGIN
   INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
 END $installed$;
 
--- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
--- same row again. A row such as 'defaults 0.4' has the choice of queen.use_defaults.
+-- A row such as 'defaults 0.7' says that queen.use_defaults was called. A restore or a subscription may add it again. Other rows,
+-- which older releases have written, mean nothing.
 -- Bounded by: a fixed size
 -- Dumped: yes
 CREATE TABLE queen.compatible_release (

@@ -57,7 +57,7 @@ EXCEPTION WHEN syntax_error OR feature_not_supported THEN
   NULL;
 END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
--- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
+-- The function dlq_list_v2 reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
 -- The filter by key needs the name, because a closed dead letter outlives its partition.
 CREATE INDEX dead_letter_record_key_idx ON queen.dead_letter_record (partition, queue);
@@ -158,7 +158,7 @@ CREATE INDEX dlq_event_dlq_id_idx ON queen.dlq_event (dlq_id, seq) WHERE dlq_id 
 CREATE INDEX dlq_event_decision_idx ON queen.dlq_event (tenant, seq)
     WHERE dlq_id IS NULL OR plan_id IS NULL AND NOT detail ? 'filter';
 CREATE INDEX dlq_event_step_idx ON queen.dlq_event (plan_id, seq) WHERE plan_id IS NOT NULL AND dlq_id IS NULL;
--- With this index, the function dlq_failures finds the newest note of a failure.
+-- With this index, the function dlq_failures_v2 finds the newest note of a failure.
 CREATE INDEX dlq_event_note_idx ON queen.dlq_event (tenant, queue, consumer_group, (detail ->> 'fingerprint'), seq)
     WHERE action = 'failure_noted';
 -- With these indexes, the function dlq_ancestry finds both the original and the replays of a message.

@@ -4,14 +4,13 @@ use crate::api::arguments;
 use crate::broker::settle::ack_batch::{self, Acknowledged};
 use crate::broker::settle::acks::Ack;
 use crate::broker::settle::lease;
-use crate::error::{ErrorKind, Result, error};
+use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::{clock, report};
+use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::database::compatible_release;
 use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;
@@ -33,21 +32,14 @@ fn columns<'a>(index: i32, transaction_id: &'a str, result: &AckResult) -> [Valu
     ]
 }
 
-/// Returns an error for an unknown status. With the behaviour of release 0.0.1, warns and returns `failed`.
-fn unknown_status(status: &str) -> Result<Status> {
-    let status = names::cut(status, 64);
-    if compatible_release::read().refuses_unknown_status() {
-        let message = format!("unknown status \"{status}\"; use completed, failed, retry, release or dlq");
-        return Err(error(ErrorKind::InvalidArgument, message));
-    }
-    // JSON allows NUL characters, but PostgreSQL's messages do not.
-    let status = status.replace('\0', "\u{fffd}");
-    report::warning!("unknown status \"{status}\" counts as failed; use completed, failed, retry, release or dlq");
-    Ok(Status::Failed)
+fn unknown_status(status: &str) -> Error {
+    let message =
+        format!("unknown status \"{}\"; use completed, failed, retry, release or dlq", names::cut(status, 64));
+    error(ErrorKind::InvalidArgument, message)
 }
 
 fn parse_status(status: Option<&str>) -> Result<Status> {
-    Status::parse(status).map_or_else(|| unknown_status(status.unwrap_or_default()), Ok)
+    Status::parse(status).ok_or_else(|| unknown_status(status.unwrap_or_default()))
 }
 
 /// Returns the time until a message is delivered again.
@@ -59,11 +51,11 @@ fn parse_delay(delay: Option<Interval>) -> Result<Option<Micros>> {
     }
 }
 
-/// Reports the first unknown status with [`unknown_status`]. The SQL functions for the sidecar do not validate
+/// Refuses the first unknown status. The SQL functions for the sidecar do not validate
 /// statuses, because the HTTP API treats an unknown status as `failed`.
 pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
     match items.into_iter().find_map(|item| item.unknown_status.as_deref()) {
-        Some(status) => unknown_status(status).map(drop),
+        Some(status) => Err(unknown_status(status)),
         None => Ok(()),
     }
 }

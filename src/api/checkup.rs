@@ -38,7 +38,7 @@ pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
         queues.push(checkup::Queue { name, options, setup, groups, has_plain_group });
     }
     let mut rows = call.rows();
-    for Finding { kind, queue, harm, changes } in checkup::findings(&queues)? {
+    for Finding { kind, queue, harm, changes } in checkup::findings(&queues) {
         rows.put(&[Value::Text(kind), Value::Text(queue), Value::Text(&harm), Value::Jsonb(&changes.to_string())]);
     }
     if let Some((harm, days)) = short_marks(&tables, settings::tenant()?, &stored) {
@@ -73,7 +73,7 @@ fn short_marks(tables: &Tables, tenant: TenantId, queues: &[Queue]) -> Option<(S
     let harm = format!(
         "once and process_once forget a message after {remembered} days, but \"{owner}\" can read a queue that keeps messages \
          for {kept}. A seek back would repeat its work. After the statement, ALL groups remember that long, which takes disk \
-         space; restart the sidecars. With the defaults 0.6 and without this setting, each group follows its own queues."
+         space; restart the sidecars. Without this setting, each group follows its own queues."
     );
     Some((harm, days))
 }

@@ -70,7 +70,7 @@ pub fn schedule(call: &Call, args: ScheduleArguments<'_>) -> Result<Datum> {
     let ScheduleArguments { queue, name, cron, payload, partition, headers, runs } = args;
     let tables = Tables::default();
     let (push, times) = read_schedule(&tables, queue, name, cron, payload, partition, headers)?;
-    // `runs` is checked last: a router obeys no rollback, so Python's `--declare` tries a schedule with 0 runs.
+    // `runs` is checked last, because `--declare` of Python's library of 0.8.0 tries a schedule with 0 runs.
     cron::next_time(&times, clock::now())?;
     arguments::at_least_one(runs, "runs", 1)?;
     let (status, next_run_at) = cron::declare(&tables, &push, name, &times, runs)?;

@@ -12,12 +12,10 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::retry_counts;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::workers::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
-use queen_core::defaults::Rule;
 use queen_core::names;
 use queen_core::types::{GroupNo, QueueNo};
 
@@ -56,14 +54,13 @@ fn workers_of(living: &Living, queue: &Queue, group: &Subscription) -> i32 {
 }
 
 /// Returns the columns that `depths_with_keys` adds.
-fn key_columns(tables: &Tables, group: &Subscription, depth: &Depth, workers: i32) -> [Value<'static>; 9] {
+fn key_columns(tables: &Tables, group: &Subscription, depth: &Depth, workers: i32) -> [Value<'static>; 8] {
     let keys = &depth.keys;
     let are_few = keys.are_few_late && !depth.backlog.is_unattended(tables, group, workers);
     [
         Value::Int8(keys.late.keys),
         Value::Int8(keys.unserved),
         Value::Bool(are_few),
-        Value::Bool(are_few && Rule::FewLateKeysOnlyWarn.holds_with(compatible_release::defaults())),
         keys.late.worst().into(),
         Value::Int8(keys.blocked.keys),
         Value::Int8(keys.blocked.messages),
@@ -147,7 +144,7 @@ fn list_depths(call: &Call, wanted: Wanted) -> Result<Datum> {
             [Value::Int8(depth.backlog.failing), Value::opt_time(depth.backlog.failing_since), retries]
         }));
         if wanted == Wanted::AllWithKeys {
-            row.extend(group.map_or([Value::Null; 9], |group| {
+            row.extend(group.map_or([Value::Null; 8], |group| {
                 key_columns(&tables, group, depth, workers_of(&living, queue, group))
             }));
         }

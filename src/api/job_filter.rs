@@ -72,7 +72,7 @@ pub fn list_jobs(call: &Call, args: ListArguments<'_>) -> Result<Datum> {
     Ok(call.value(Value::Text(&page.to_string())))
 }
 
-/// Has the keys of `queen.job_json`, and those that `queen.list_jobs` adds.
+/// Has the keys of `queen.job_with_reason`, and those that `queen.list_jobs` adds.
 fn job_json(job: &Job, workers: &HashMap<LeaseId, String>) -> serde_json::Value {
     let (running, message_id) = (job.span.filter(|span| span.state == LiveState::Running), id::format(job.message_id));
     let mut entry = json!({

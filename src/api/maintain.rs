@@ -13,9 +13,7 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::database::compatible_release;
 use pgrx::pg_sys::Datum;
-use queen_core::defaults::Rule;
 use queen_core::types::Micros;
 
 pub fn maintain(call: &Call, _: NoArguments) -> Result<Datum> {
@@ -60,7 +58,6 @@ pub fn disk_space(call: &Call, _: NoArguments) -> Result<Datum> {
         let level = disk.level(settings::low_disk_percent());
         let severity = match level {
             "ok" => None,
-            _ if !Rule::LowDiskIsFault.holds_with(compatible_release::defaults()) => Some("info"),
             "low" => Some("warning"),
             _ => Some("critical"),
         };

@@ -13,7 +13,6 @@ use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::database::compatible_release;
 use crate::tables::queues::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::list_place::ListPlace;
@@ -176,7 +175,7 @@ pub fn messages(
     (args, payloads, more): (MessagesArguments<'_>, PayloadArguments, MoreMessagesArguments<'_>),
 ) -> Result<Datum> {
     let max_rows = match args.max_rows {
-        None if compatible_release::read().null_lists_all_messages() => usize::MAX,
+        None => usize::MAX,
         limit => arguments::not_negative(limit, "max_rows", DEFAULT_MAX_ROWS)? as usize,
     };
     // Warn that the list of messages was cut off only if `max_rows` has its default value, because callers that choose
@@ -204,9 +203,8 @@ pub fn messages(
         ControlFlow::Continue(())
     })?;
     if found > max_rows {
-        let all = if compatible_release::read().null_lists_all_messages() { "NULL" } else { "2147483647" };
         report::notice!(
-            "queen.messages returns only the newest {max_rows} matching messages; pass max_rows => {all} to get all"
+            "queen.messages returns only the newest {max_rows} matching messages; pass max_rows => NULL to get all"
         );
     }
     rows.done()

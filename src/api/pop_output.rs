@@ -2,7 +2,8 @@
 
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::Batch;
-use crate::broker::consume::payloads::Payloads;
+use crate::broker::consume::payloads;
+use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::segment_cache;
 use crate::error::Result;
 use crate::pg::calls::function_call::{Call, Rows};
@@ -32,9 +33,9 @@ fn each_message(
 pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option<bool>) -> Result<usize> {
     let mut bytes = 0;
     let with_jsonb = jsonb_payload.unwrap_or(true);
-    let mut payloads = Payloads::new();
+    let opener = Opener::new();
     each_message(batches, |batch, offset, created_at, frame| {
-        let (text, _) = payloads.open(batch, frame)?;
+        let text = payloads::open(&opener, batch, frame)?;
         bytes += text.len();
         let mut buffer = [0; 36];
         rows.put(&[
@@ -58,13 +59,12 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
         ]);
         Ok(())
     })?;
-    payloads.finish();
     Ok(bytes)
 }
 
 /// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.
 pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
-    let mut payloads = Payloads::new();
+    let opener = Opener::new();
     let mut out = String::with_capacity(4096);
     out.push('[');
     for batch in batches {
@@ -89,7 +89,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
                     Some(transaction_id) => push_string(&mut out, transaction_id),
                     None => out.extend(["\"", id, "\""]),
                 }
-                let (payload, _) = payloads.open(batch, frame)?;
+                let payload = payloads::open(&opener, batch, frame)?;
                 let headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok()).unwrap_or("null");
                 out.extend([",\"payload\":", &payload, ",\"headers\":", headers, &end]);
                 if offset == batch.first {
@@ -102,7 +102,6 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
         }
     }
     out.push(']');
-    payloads.finish();
     Ok(out)
 }
 
@@ -111,7 +110,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
 /// the order of keys.
 pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     let batches = &search.found;
-    let mut payloads = Payloads::new();
+    let opener = Opener::new();
     let mut out = String::with_capacity(4096);
     out.push_str("{\"leaseId\":");
     push_id(&mut out, batches.first().and_then(|b| b.lease));
@@ -157,10 +156,7 @@ pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
                 out.push_str(",\"headers\":");
                 out.push_str(headers);
             }
-            let (text, is_encrypted) = payloads.open(batch, frame)?;
-            if is_encrypted {
-                out.push_str(",\"isEncrypted\":true");
-            }
+            let text = payloads::open(&opener, batch, frame)?;
             out.push_str(",\"data\":");
             out.push_str(&text);
             out.push('}');
@@ -179,7 +175,6 @@ pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
         out.push_str(",\"conflationConflict\":true");
     }
     out.push('}');
-    payloads.finish();
     Ok(call.value(Value::Text(&out)))
 }
 

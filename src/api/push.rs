@@ -178,7 +178,7 @@ fn accept(tables: &Tables, push: Push<'_>, due: Option<Timestamp>, timer_key: Op
             member: member(pushed.own_id.unwrap_or(pushed.message_id), pushed.duplicate),
         });
     };
-    let scheduled = timer::schedule(tables, &push, timer_key, time, timer::Writing::of_push())?;
+    let scheduled = timer::schedule(tables, &push, timer_key, time, timer::Writing::AtCommit)?;
     report_missing_workers();
     let status = if scheduled.replaced { "rescheduled" } else { "scheduled" };
     let status = if scheduled.duplicate { "duplicate" } else { status };

@@ -2,15 +2,14 @@
 
 use crate::broker::groups::options as group_options;
 use crate::broker::housekeeping::erase::{self, Run};
-use crate::broker::queues::configure::{Governance, configure as configure_queue};
+use crate::broker::queues::configure::configure as configure_queue;
 use crate::broker::queues::declare_jobs::{declare_at_start, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::broker::queues::service_rights;
-use crate::broker::rights::{self, Right, caller, operate};
+use crate::broker::rights::{self, Right, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::calls::privilege::may_execute_only_through;
 use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -32,12 +31,7 @@ arguments! {
 
 pub fn configure(call: &Call, args: ConfigureArguments<'_>) -> Result<Datum> {
     let changes = args.options.map_or("{}", |options| options.0);
-    // The sidecar of release 0.0.1 calls this function for all its clients, admins or not.
-    let is_sidecar =
-        caller::service().is_none() && may_execute_only_through("queen_sidecar", "queen.configure(text, jsonb, text)");
-    let (interface, governance) =
-        if is_sidecar { (Interface::QueenMq, Governance::Refused) } else { (Interface::Sql, Governance::Allowed) };
-    let options = apply(args.queue, changes, args.mode, interface, governance)?;
+    let options = apply(args.queue, changes, args.mode, Interface::Sql)?;
     name_idle_options(&options, changes);
     Ok(call.value(Value::Jsonb(&options.to_json())))
 }
@@ -53,7 +47,7 @@ arguments! {
 pub fn configure_json(call: &Call, args: ConfigureJsonArguments<'_>) -> Result<Datum> {
     operate::require_manage(Some(args.queue), None)?;
     // The sidecar has checked that only its admin clients change governance options.
-    let options = apply(args.queue, args.options, args.mode, Interface::QueenMq, Governance::Allowed)?;
+    let options = apply(args.queue, args.options, args.mode, Interface::QueenMq)?;
     Ok(call.value(Value::Text(&options.to_json())))
 }
 
@@ -99,19 +93,12 @@ fn with_plain_numbers(changes: &str) -> Cow<'_, str> {
     replaced.into()
 }
 
-fn apply(
-    queue: &str,
-    changes: &str,
-    mode: Option<&str>,
-    interface: Interface,
-    governance: Governance,
-) -> Result<QueueOptions> {
+fn apply(queue: &str, changes: &str, mode: Option<&str>, interface: Interface) -> Result<QueueOptions> {
     names::check_queue(queue)?;
     let mode = Mode::parse(mode)?;
     let changes = &*with_plain_numbers(changes);
     service_rights::require_to_configure(queue, changes, mode)?;
-    let options =
-        configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
+    let options = configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface)?;
     for conflict in options.conflicts(changes) {
         report::warning!("{conflict}");
     }

@@ -6,7 +6,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::procedure;
-use crate::pg::process::{cancel_timer, clock};
+use crate::pg::process::clock;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
@@ -83,14 +83,4 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
 /// Returns the time at which a wait ends.
 pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<Steady> {
     Ok(clock::steady() + Micros::from_millis(i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?)))
-}
-
-arguments! {
-    pub struct CancelAfterArguments {
-        seconds: i32,
-    }
-}
-
-pub fn cancel_after(call: &Call, args: CancelAfterArguments) -> Result<Datum> {
-    Ok(call.value(Value::Bool(cancel_timer::set(args.seconds))))
 }

@@ -11,7 +11,6 @@ use crate::tables::produce::cron::Schedule;
 use crate::tables::queues::queue;
 use crate::tables::workers::worker_claim::{self, Key, Stored};
 use crate::tables::workers::worker_report;
-use queen_core::defaults::Rule;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
 use queen_core::jobs::cron::Cron;
@@ -40,7 +39,7 @@ impl Own {
     fn note(key: Key<'_>, is_start: bool, version: impl FnOnce() -> i64) -> Self {
         let now = clock::now();
         if let Some(stored) = worker_claim::own(key).filter(|_| !is_start) {
-            // Through a router, reports reach only the shards of the queues that the worker reads.
+            // Without reports, only this call shows that the worker lives.
             if stored.reports.is_none_or(|(_, last)| now - last >= SILENCE)
                 || now - stored.renewed_at >= claims::RENEWAL
             {
@@ -128,16 +127,11 @@ pub fn keep_rate(tables: &Tables, key: Key<'_>, is_start: bool, limit: i32, seco
     let find_queue = || queue::find(tables, key.tenant, key.queue);
     // The version that a worker can replace.
     let current = || -> Result<Option<i64>> {
-        Ok(find_queue()?.map(|queue| match queue.setup.follows(Rule::ChosenOptionsWin) {
-            true => version_in(&queue.setup.without_choices(&QueueOptions::default())),
-            false => version_in(&queue.options),
-        }))
+        Ok(find_queue()?.map(|queue| version_in(&queue.setup.without_choices(&QueueOptions::default()))))
     };
     let kept = |status| Kept { status, again_in: claims::next_look(None, clock::now()) };
     let unless_overruled = |status| -> Result<Kept> {
-        let is_overruled = find_queue()?.is_some_and(|queue| {
-            queue.setup.follows(Rule::ChosenOptionsWin) && version_in(&queue.options) != version(limit, seconds)
-        });
+        let is_overruled = find_queue()?.is_some_and(|queue| version_in(&queue.options) != version(limit, seconds));
         Ok(kept(if is_overruled { Status::Superseded } else { status }))
     };
     if is_start {

@@ -19,7 +19,7 @@ pub mod workers;
 
 /// Clears this module's caches after a rollback, because the rollback may have removed rows to which the caches point.
 pub fn rolled_back() {
-    database::compatible_release::clear_cache();
+    database::http_preset::clear_cache();
     storage::partition_cache::clear();
     groups::group_cache::clear();
     consume::lease_count::forget();

@@ -1,9 +1,8 @@
 //! What `queen.checkup()` finds in the options of queues. Its header describes each kind. Options that defeat each other are in
 //! `options/conflicts.rs`.
 
-use crate::defaults::{COPIES_SUFFIX, Defaults, Rule};
+use crate::defaults::{COPIES_SUFFIX, Preset};
 use crate::delivery::retry::RetryTiming;
-use crate::error::Error;
 use crate::jobs::job_queue::Setup;
 use crate::options::{GroupOptions, QueueOptions, ReplayTo};
 use crate::types::Micros;
@@ -47,9 +46,9 @@ pub struct Finding<'a> {
 }
 
 /// Returns the findings for all queues of a tenant, by kind, and within a kind in the order of the queues.
-pub fn findings<'a>(queues: &'a [Queue<'a>]) -> Result<Vec<Finding<'a>>, Error> {
+pub fn findings<'a>(queues: &'a [Queue<'a>]) -> Vec<Finding<'a>> {
     // A queue for copies has all recommended options, and retentionSeconds too.
-    let recommended = Defaults::RECOMMENDED.of_queue(COPIES_SUFFIX, &QueueOptions::default())?;
+    let recommended = Preset::Recommended.options(COPIES_SUFFIX, &QueueOptions::default());
     let mut sources: HashMap<String, Vec<&QueueOptions>> = HashMap::new();
     for queue in queues {
         if let Some(target) = queue.options.dead_letter_destination(queue.name) {
@@ -66,7 +65,7 @@ pub fn findings<'a>(queues: &'a [Queue<'a>]) -> Result<Vec<Finding<'a>>, Error> 
             }
         }
     }
-    Ok(findings)
+    findings
 }
 
 fn without_current_values(mut wanted: Value, options: &QueueOptions) -> Value {
@@ -150,8 +149,7 @@ fn copies_in_namespace(queue: &Facts<'_>, _: &QueueOptions) -> Option<Advice> {
     });
     let harm = "A group that reads the namespace or the task gets the copies of its own dead letters as new work. After the \
                 statement, consumers must name this queue.";
-    (is_beside_source && queue.setup.follows(Rule::CopiesHaveNoNamespace))
-        .then(|| advice(harm, json!({"namespace": "", "task": ""})))
+    is_beside_source.then(|| advice(harm, json!({"namespace": "", "task": ""})))
 }
 
 fn no_max_deliveries(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice> {
@@ -160,15 +158,11 @@ fn no_max_deliveries(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Ad
     if queue.options.max_deliveries != 0 || !has_unlimited_group || !queue.options.dead_letter_enabled() {
         return None;
     }
-    let mut harm =
-        "A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter."
-            .to_owned();
-    if !queue.setup.follows(Rule::ChosenOptionsWin) {
-        harm += " If you plan a worker of a library, start it first: it does not set up a queue that has a limit.";
-    }
+    let harm =
+        "A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter.";
     let mut wanted = QueueOptions { retry_limit: queue.options.retry_limit, ..recommended.clone() };
-    Setup::new(Some(Defaults::RECOMMENDED)).leave_room_for_retries(&mut wanted);
-    Some(advice(&harm, json!({"maxDeliveries": wanted.max_deliveries})))
+    Setup::new(Preset::Recommended).leave_room_for_retries(&mut wanted);
+    Some(advice(harm, json!({"maxDeliveries": wanted.max_deliveries})))
 }
 
 fn short_retries(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice> {
@@ -201,8 +195,7 @@ fn short_retries(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice
 fn shared_replays(queue: &Facts<'_>, _: &QueueOptions) -> Option<Advice> {
     let harm = "The replay of one group's dead letter reaches the other groups, too, which handle the message twice. After the \
                 statement, only the group that has failed gets it, except from a plan that exists already.";
-    let reaches_all_by_default =
-        queue.options.replay_to == ReplayTo::All && !queue.setup.follows(Rule::ReplaysReachOneGroup);
+    let reaches_all_by_default = queue.options.replay_to == ReplayTo::All && queue.setup.preset == Preset::QueenMq;
     (queue.groups.len() > 1 && reaches_all_by_default).then(|| advice(harm, json!({"replayTo": ReplayTo::Group})))
 }
 

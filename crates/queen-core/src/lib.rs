@@ -9,7 +9,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
 pub mod checkup;
-pub mod compatibility;
 pub mod deadline;
 pub mod defaults;
 pub mod delivery;

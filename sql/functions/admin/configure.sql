@@ -11,10 +11,6 @@
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
 -- are refused until there is one.
 --
--- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
--- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
--- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
---
 -- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
 -- Arguments:
@@ -23,12 +19,13 @@
 --   mode     merge or replace.
 -- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait);
 --         QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
---         (unknown mode); 42501 (queen_sidecar changes a governance option).
+--         (unknown mode); 42501 (a service lacks the right).
 -- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
 -- Read-only: no
+-- Inherits: configure_json since 0.9.0
 CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

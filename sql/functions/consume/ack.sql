@@ -8,8 +8,8 @@
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
--- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. Before the defaults 0.7,
---   an ordered partition counts the delivery towards maxDeliveries.
+-- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. An ordered partition
+--   that counts for each batch, as Queen MQ does (docs/reference/defaults.md), counts the delivery towards maxDeliveries.
 -- - release: gives back a message that you have not tried. Nothing is counted, with any defaults, so it never leads to
 --   maxDeliveries. In an ordered partition, this holds for the rest of the lease too.
 -- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.

@@ -5,7 +5,7 @@
 -- settles no earlier message either, so also acknowledge the message before a failed one. See queen.ack.
 --
 -- If the call fails all of several leased messages, none of an ordered partition fails for good, unless its status is dlq.
--- Later pops split the batch until the bad message fails alone. That needs the defaults 0.7.
+-- Later pops split the batch until the bad message fails alone. A queue that counts for each batch, as Queen MQ does, repeats it whole.
 --
 -- Arguments:
 --   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay, job,

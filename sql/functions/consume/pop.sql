@@ -46,7 +46,7 @@
 --   auto_ack           If true, the pop completes the messages immediately, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
---                      that, it is all. For older queues, see docs/reference/defaults.md.
+--                      that, it is all.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
 --                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text

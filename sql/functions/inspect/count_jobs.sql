@@ -8,7 +8,7 @@
 --         false, and there may be more jobs in each state.
 -- Errors: Those of list_jobs.
 -- Example: SELECT queen.count_jobs('{"queue": "emails", "job": "send_email"}');
--- Tables: Those of jobs.
+-- Tables: Those of list_jobs.
 -- Locks: None.
 -- Read-only: yes
 -- Inherits: jobs since 0.3.0

@@ -1,11 +1,11 @@
 -- Returns the free space of the disk that stores the messages.
 --
--- Result: One row, or none if the file system does not tell its size. A router returns a row for each shard. level is low if less
+-- Result: One row, or none if the file system does not tell its size. level is low if less
 --         than queen.low_disk_percent of the disk is free, critical below a third of that, and otherwise ok. A disk of more
 --         than 500 GB counts as 500 GB there. severity is that of the problem disk_low in queen.status, or NULL.
 -- Errors: None.
 -- Example: SELECT pg_size_pretty(free_bytes), level FROM queen.disk_space();
--- Tables: queen.compatible_release (read).
+-- Tables: None.
 -- Locks: None.
 -- Read-only: yes
 -- Inherits: dlq_stats since 0.5.0

@@ -7,11 +7,11 @@
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
---         - jobs: an entry for each group, as queen.job_json writes it. Empty if it waits for its first delivery, or is
---           settled. An entry can have "waitReason", as in queen.list_jobs.
+--         - jobs: an entry for each group, as in queen.list_jobs, but without arguments and progress. Empty if it waits for its
+--           first delivery, or is settled.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.job('orders', message_id) FROM queen.messages('orders', max_rows => 1);
--- Tables: Those of jobs; queen.transaction_id (read).
+-- Tables: Those of list_jobs; queen.transaction_id (read).
 -- Locks: None.
 -- Read-only: yes
 -- Test: SELECT queen.job('orders', :id);

@@ -3,7 +3,7 @@
 -- The trigger also fires for a row that a restore or logical replication brings.
 --
 -- Errors: None.
--- Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger
+-- Example: SELECT queen.use_defaults();  -- fires the trigger
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.compatibility_changed()

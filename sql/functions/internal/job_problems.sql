@@ -16,7 +16,7 @@ CREATE FUNCTION queen.job_problems(me uuid, now timestamptz, groups jsonb)
 BEGIN
     RETURN QUERY
     WITH place AS MATERIALIZED (SELECT * FROM jsonb_to_recordset(groups) g(queue text, consumer_group text, total_lag bigint))
-    (SELECT CASE WHEN w.cannot_work OR queen.defaults() #> '{worker, stuckSlotsWarn}' = 'true' THEN 'warning' ELSE 'info' END,
+    (SELECT 'warning',
             w.stuck::numeric + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
                 'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
                 'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,

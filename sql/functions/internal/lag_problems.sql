@@ -21,7 +21,7 @@ BEGIN
                'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                              ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
                              * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}')
-               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.follows_rule('FewLateKeysOnlyWarn')
+               || CASE WHEN k.keys ->> 'keysText' IS NOT NULL
                        THEN jsonb_build_object('text', k.keys -> 'keysText') ELSE '{}' END)::json
       FROM jsonb_to_recordset(groups) g(
                severity text, harm numeric, queue text, consumer_group text, due bigint, overdue_at timestamptz, reason text,

@@ -35,7 +35,6 @@ DECLARE
     after_key    constant text := coalesce(left(after, -20), '');
     after_offset constant bigint := right(after, 19);
     wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
-    reason_is_error constant boolean := queen.follows_rule('WaitReasonIsError');
 BEGIN
     RETURN QUERY
     WITH keyed AS (
@@ -54,7 +53,7 @@ BEGIN
           FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
          CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
     page AS MATERIALIZED (
-        SELECT s.*, f.job, coalesce(f.error, CASE WHEN reason_is_error THEN w.reason END) AS error, f.traceback, f.failed_at
+        SELECT s.*, f.job, coalesce(f.error, w.reason) AS error, f.traceback, f.failed_at
           FROM single s
           LEFT JOIN LATERAL (
                SELECT * FROM queen.failed_attempt f

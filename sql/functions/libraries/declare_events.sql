@@ -19,8 +19,7 @@
 --                   - ignore: types that the group ignores, although it has handled them before, or has *.
 --                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
 --                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
---                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
---                     type that results without this rule gets the event with that type.
+--                     ce-type may have any case, and a quoted or percent-encoded value.
 --                   - ordered (true): the events of a partition come one after the other.
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].

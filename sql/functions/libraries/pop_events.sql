@@ -6,7 +6,7 @@
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. So they do after a retry with a delay and no reason, which counts in deferrals without order.
---   Before the defaults 0.7, that retry splits an ordered batch.
+--   In a queue that counts for each batch, as Queen MQ does, that retry splits an ordered batch.
 -- - An event of the group that has no handler in settings is left to a living worker that has reported its type
 --   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
 --   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.

@@ -1,11 +1,11 @@
 -- Lists what is missing for production, each finding with its harm and the statement that mends it. Changes nothing.
 --
 -- Read the harm, and paste the statement into psql, in the same database and tenant. Those that call a function of queen need
--- queen_admin, and the others a superuser. With shards, call it on each shard. docs/guides/production.md has what needs a person.
+-- queen_admin, and the others a superuser. docs/guides/production.md has what needs a person.
 --
 -- Kinds for the server and the database, which only the default tenant gets:
 --
--- - original_defaults: nobody has called use_defaults.
+-- - queen_mq_defaults: queues have the defaults of Queen MQ, and nobody has called use_defaults. harm names the first ten.
 -- - not_preloaded: shared_preload_libraries does not begin with queen. Only citus may come before it.
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
@@ -31,10 +31,10 @@
 --   maxSize and windowBuffer decides nothing, because some clients send all options with their defaults.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads. The same decisions
 --   count, and so does retentionSeconds 0.
--- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
+-- - copies_in_namespace: it gets the copies of a queue in the same namespace or task.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
--- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
+-- - shared_replays: it has several groups and the defaults of Queen MQ, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
 -- - ineffective_rules: it has deadLetterRules, but only workers and subscribers of queen's libraries read it, to which they do not
 --   apply. A group of workers counts if one of them has run within the last hour.
@@ -65,11 +65,15 @@ DECLARE
 BEGIN
     IF is_default_tenant THEN
         RETURN QUERY
-        SELECT 'original_defaults', db,
-               'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
-               'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.7'');', false
-         WHERE queen.defaults() IS NULL;
+        SELECT 'queen_mq_defaults', db,
+               format('These queues have the defaults of Queen MQ, as has each one that HTTP creates: %s. They keep every message, '
+                      'give up on a failing one within seconds, and a new group over HTTP skips what is stored. After the statement, '
+                      'new queues DELETE settled messages after 7 days, and copies of dead letters after 30. '
+                      'Existing queues keep their options, and have their own findings.',
+                      string_agg(quote_literal(q.name), ', ' ORDER BY q.name)),
+               'SELECT queen.use_defaults();', false
+          FROM (SELECT q.name FROM queen.queue q WHERE q.tenant = me AND queen.defaults(q.name) IS NULL ORDER BY q.name LIMIT 10) q
+        HAVING count(*) > 0 AND NOT EXISTS (SELECT FROM queen.compatible_release WHERE release LIKE 'defaults %');
 
         -- The configuration of the server.
         RETURN QUERY

@@ -1,11 +1,11 @@
--- Returns the defaults that queen.use_defaults has chosen, or those with which a queue was created.
+-- Returns the recommended defaults, or tells whether a queue was created with them.
 --
 -- Arguments:
---   queue  Queue name. NULL, or a queue that does not exist, gives the choice of the database.
--- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. NULL for the original
---         defaults.
+--   queue  Queue name, or NULL. A queue that does not exist counts as one that HTTP creates now.
+-- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. It is the same in each
+--         database. NULL if the queue has the defaults of Queen MQ.
 -- Errors: None.
--- Example: SELECT queen.defaults() ->> 'version';
+-- Example: SELECT queen.defaults() -> 'queue';
 -- Tables: queen.compatible_release, queen.queue (read).
 -- Locks: None.
 -- Read-only: yes

@@ -1,7 +1,7 @@
 -- Lists the functions and views of queen by task, or describes one of them.
 --
--- The list begins with the twelve functions that most programs need. Without an argument, it leaves out older functions,
--- and those for libraries, the console and the sidecar.
+-- The list begins with the twelve functions that most programs need. Without an argument, it leaves out
+-- those for libraries, the console and the sidecar.
 -- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
@@ -78,7 +78,7 @@ BEGIN
           FROM described d
           LEFT JOIN listed l ON l.name = d.name
          WHERE strpos(lower(d.name || ' ' || d.comment), word) > 0
-           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE AND d.comment NOT LIKE 'Older function %')
+           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE)
                -- Functions without a task are public if a role other than queen_sidecar may call them.
            AND (l.name IS NOT NULL OR d.comment NOT LIKE 'Part of %' AND d.name NOT LIKE E'%\\_json' AND EXISTS (
                 SELECT FROM aclexplode(d.acl) a WHERE a.grantee <> a.grantor AND a.grantee::regrole::text <> 'queen_sidecar')))
@@ -93,7 +93,7 @@ BEGIN
     END IF;
     RETURN NEXT '';
     IF $1 IS NULL THEN
-        RETURN NEXT 'SELECT queen.help('''') also lists older functions, and those for libraries, the console and the sidecar.';
+        RETURN NEXT 'SELECT queen.help('''') also lists the functions for libraries, the console and the sidecar.';
     END IF;
     RETURN NEXT 'SELECT queen.help(''push'') describes one function or view.';
 END

@@ -1,4 +1,4 @@
--- Older function (use job_result): returns the state of a message for a consumer group.
+-- Returns the state of a message for a consumer group, in one word. queen.job_result also tells how it has ended.
 -- That is scheduled, waiting, running, done, dead or unknown.
 --
 -- It shows no payload, writes nothing, and works on a standby. queen.job_result also tells how a job has ended.

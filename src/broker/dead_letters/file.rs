@@ -16,7 +16,7 @@ use crate::pg::commit::transaction;
 use crate::pg::process::{interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::database::compatible_release;
+use crate::tables::database::http_preset;
 use crate::tables::dead_letters::dead_letter::{self, Deletable};
 use crate::tables::dead_letters::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
 use crate::tables::dead_letters::dead_letter_state::{self, Status};
@@ -26,7 +26,6 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::settle::failed_attempt::FailedAttempt;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
-use queen_core::defaults::Rule;
 use queen_core::failure::classify::{Class, FailureReport, Rules, classify};
 use queen_core::failure::fingerprint::fingerprint;
 use queen_core::failure_text;
@@ -415,25 +414,24 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
 
 /// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the queue
 /// `source` encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and
-/// `redactionAllow`.
+/// `redactionAllow`. It has the preset of `source`, so it deletes copies only if that deletes by default.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
         return Ok(queue);
     }
-    let defaults = compatible_release::defaults();
+    let preset = source.setup.preset;
     let mut options = QueueOptions {
         encryption_enabled: secret,
-        ..compatible_release::pushed_queue_defaults(name, Interface::Sql, defaults)?
+        namespace: String::new(),
+        task: String::new(),
+        ..preset.options_of_pushed_queue(name, &http_preset::base_options(Interface::Sql)?)
     };
-    if Rule::CopiesHaveNoNamespace.holds_with(defaults) {
-        (options.namespace, options.task) = Default::default();
-    }
     if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {
         options.dead_letter_payload = DeadLetterPayload::Encrypt;
         options.redaction_allow = source.options.redaction_allow.clone();
     }
-    queue::create(tables, source.tenant, name, options, Setup::new(defaults))
+    queue::create(tables, source.tenant, name, options, Setup::new(preset))
 }
 
 /// The payload and the headers that are pushed again when a dead letter is replayed.

@@ -10,16 +10,12 @@ use crate::error::Result;
 use crate::pg::process::{interrupts, report};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter_place::{self, Place};
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::groups::{ignored_event, subscription};
 use crate::tables::outcomes::outcome;
 use crate::tables::position::cursor::Cursor;
 use crate::tables::storage::segment::{self, Stored};
-use queen_core::defaults::Rule;
-use queen_core::jobs::lifecycle::Ending;
-use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::types::{DeadLetterId, MessageId, Offset, TenantId};
 use serde_json::Value;
@@ -163,9 +159,7 @@ fn search(consumer: &Consumer<'_>, after: Offset, upto: Offset, mut budget: Budg
         interrupts::check();
         budget.steps -= 1;
         let offset = found.unread_upto;
-        let unhandled_from = outcome::holding(tables, gid, pid, offset)
-            .filter(|(_, ending)| !counts_as_handled(ending))
-            .map(|(first, _)| first);
+        let unhandled_from = outcome::holding(tables, gid, pid, offset).map(|(first, _)| first);
         found.unread_upto = unhandled_from.unwrap_or(offset) - 1;
         if unhandled_from.is_some() || is_left_out(consumer, offset) {
             continue;
@@ -189,13 +183,6 @@ fn search(consumer: &Consumer<'_>, after: Offset, upto: Offset, mut budget: Budg
     }
     found.places.sort_unstable();
     found
-}
-
-/// An operator may seek past messages after loading their result in another way. Only a seek names who has skipped them.
-fn counts_as_handled(ending: &Ending) -> bool {
-    ending.outcome == Outcome::Skipped
-        && ending.by.is_some()
-        && !Rule::SkippedMessagesDoNotOvertake.holds_with(compatible_release::defaults())
 }
 
 /// Returns whether the message is of a type that the group has ignored, or a replay for another group.

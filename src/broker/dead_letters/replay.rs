@@ -23,7 +23,6 @@ use crate::broker::rights::operate;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dead_letter_state::{Address, Source};
 use crate::tables::dead_letters::{dead_letter, group_replay, planned_repair, replay_plan, replayed_failure};
@@ -32,6 +31,7 @@ use crate::tables::flows::flow_member::{self, Listed};
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
+use queen_core::defaults::Preset;
 use queen_core::jobs::flow::{flow_of, member_headers};
 use queen_core::options::{Interface, ReplayTo};
 use queen_core::replay::earlier_failure::EarlierFailure;
@@ -331,7 +331,7 @@ pub fn prepare<'r>(
         only_for,
     };
     let there = queue::find(tables, record.tenant, queue_name)?
-        .filter(|queue| compatible_release::read().deduplicates_replays(&queue.options))
+        .filter(|queue| queue.options.dedup_window_seconds > 0)
         .and_then(|queue| partition::find(tables, queue.qid, partition_name));
     if let Some(partition) = there
         && let Some(found) = find_message::find(tables, partition.pid, &replayed.transaction_id)?.first()
@@ -340,6 +340,9 @@ pub fn prepare<'r>(
         (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
         return Ok(Some(Prepared { replayed, push: None, listed, record }));
     }
+    // A missing destination is created like its source, so Queen MQ's clients find their defaults there.
+    let source = if to.queue.is_some() { queue::find(tables, record.tenant, &record.queue)? } else { None };
+    let is_of_queen_mq = source.is_some_and(|source| source.setup.preset == Preset::QueenMq);
     let push = Push {
         tenant: record.tenant,
         queue: Cow::Owned(replayed.queue.clone()),
@@ -351,7 +354,7 @@ pub fn prepare<'r>(
         headers: Some(Cow::Owned(headers)),
         producer: record.producer.clone().map(Cow::Owned),
         by_broker: true,
-        interface: Interface::Sql,
+        interface: if is_of_queen_mq { Interface::QueenMq } else { Interface::Sql },
         id: None,
     };
     Ok(Some(Prepared { replayed, push: Some(push), listed, record }))

@@ -6,12 +6,10 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::{interrupts, report};
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::position::cursor;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint;
-use queen_core::defaults::Rule;
 use queen_core::events::Subscriber;
 use queen_core::names;
 use queen_core::options::{GroupOptions, Parallel, QueueOptions};
@@ -24,27 +22,20 @@ pub(super) fn apply_default(
     own: &mut GroupOptions,
     subscriber: &Subscriber,
 ) -> Option<String> {
-    let holds = |rule: Rule| rule.holds_with(compatible_release::defaults());
     let is_undecided = own.block_on_dead_letter.or(subscriber.block_on_dead_letter).is_none();
-    let would_block = is_undecided
-        && subscriber.is_ordered()
-        && own.over(&queue.options).parallel != Parallel::All
-        && holds(Rule::SubscribersBlockKeys);
-    let cause = match before {
-        _ if !would_block => return None,
-        Some(group) if group.has_options_with(GroupOptions::is_of_subscriber) => {
-            (group.options(queue).parallel == Parallel::All).then_some("has had no order")?
-        }
-        Some(_) if !holds(Rule::PreparedGroupsBlockKeys) => "existed before its first subscriber",
-        _ => {
-            own.declare_blocking(would_block);
-            return None;
-        }
+    let would_block = is_undecided && subscriber.is_ordered() && own.over(&queue.options).parallel != Parallel::All;
+    if !would_block {
+        return None;
+    }
+    let Some(group) = before.filter(|group| group.has_options_with(GroupOptions::is_of_subscriber)) else {
+        own.declare_blocking(would_block);
+        return None;
     };
-    Some(format!(
-        "the group {cause}, so a dead letter does not hold back the later events of its key; to choose, set the \
+    (group.options(queue).parallel == Parallel::All).then(|| {
+        "the group has had no order, so a dead letter does not hold back the later events of its key; to choose, set the \
          subscriber's option block_on_dead_letter (blockOnDeadLetter)"
-    ))
+            .to_owned()
+    })
 }
 
 /// `group` is locked, and has the options from before the change.

@@ -8,8 +8,8 @@
 //! | a group that has popped the queue's namespace or task, but is absent from the queue | all since then | its hold lapses |
 //! | an absent group that has waited for the queue | all since then | it is forgotten |
 //!
-//! Only the first counts without [`Rule::RetentionWaitsForAllGroups`]. A hold that has **lapsed** keeps a message only for
-//! the idle time. The group keeps its positions, and holds again from its next pop.
+//! A hold that has **lapsed** keeps a message only for the idle time.
+//! The group keeps its positions, and holds again from its next pop.
 
 use crate::broker::groups::{activity, start};
 use crate::broker::position::Consumer;
@@ -21,7 +21,6 @@ use crate::tables::groups::{early_loss, first_wait, group_activity};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
-use queen_core::defaults::Rule;
 use queen_core::types::{GroupNo, Micros, Offset, Timestamp};
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.
@@ -50,10 +49,7 @@ pub struct Holders<'a> {
 impl<'a> Holders<'a> {
     pub fn of(tables: &'a Tables, queue: &'a Queue, groups: &'a [Subscription]) -> Self {
         let mut holders = Self { tables, queue, by_name: Vec::new(), absent: Vec::new() };
-        if !queue.setup.follows(Rule::RetentionWaitsForAllGroups) {
-            return holders;
-        }
-        let limit = idle_limit(queue).filter(|_| queue.setup.follows(Rule::UnusedHoldsLapse)).unwrap_or(Timestamp::MIN);
+        let limit = idle_limit(queue).filter(|_| !queue.setup.keeps_unused_holds).unwrap_or(Timestamp::MIN);
         for group in groups.iter().filter(|group| !group.registered) {
             let has_lapsed =
                 may_lapse(queue, group) && group_activity::last(tables, group.gid).is_some_and(|at| at <= limit);
@@ -102,5 +98,5 @@ pub(super) fn idle_limit(queue: &Queue) -> Option<Timestamp> {
 
 /// Returns whether the group holds partitions that it does not read, and only while it is active.
 pub(super) fn may_lapse(queue: &Queue, group: &Subscription) -> bool {
-    !group.registered && !group.paused && queue.setup.follows(Rule::UnusedHoldsLapse)
+    !group.registered && !group.paused && !queue.setup.keeps_unused_holds
 }

@@ -6,10 +6,8 @@
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
-use queen_core::defaults::Rule;
 use queen_core::types::{Micros, QueueNo, TenantId, Timestamp};
 use std::collections::{BTreeSet, HashMap};
 
@@ -50,8 +48,7 @@ impl Lifetime {
 }
 
 pub fn follows_retention() -> bool {
-    Rule::MarksFollowRetention.holds_with(compatible_release::defaults())
-        && !settings::is_processed_message_days_chosen()
+    !settings::is_processed_message_days_chosen()
 }
 
 /// The lifetimes of marks, by tenant.
@@ -80,7 +77,7 @@ impl Lifetimes {
         lifetimes
     }
 
-    /// Returns the lifetimes that the messages of these queues need, whatever the defaults are.
+    /// Returns the lifetimes that the messages of these queues need, whatever the setting says.
     pub fn of_queues(tables: &Tables, queues: &[Queue]) -> Self {
         let mut lifetimes = Self::default();
         queues.iter().for_each(|queue| lifetimes.add(tables, queue.tenant, queue.qid, Lifetime::of_messages(queue)));

@@ -11,7 +11,6 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::list_changed;
 use crate::pg::rows::table::Tables;
-use crate::settings;
 use crate::tables::groups::first_poll::{self, Poll, QueueFilter};
 use crate::tables::groups::first_wait::{self, Since};
 use crate::tables::groups::start_offset;
@@ -21,7 +20,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::overlap::{self, End};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::stored_time;
-use queen_core::defaults::Rule;
+use queen_core::defaults::Preset;
 use queen_core::types::{Micros, Offset, PartitionNo, TenantId, Timestamp};
 
 /// Where a pop wants its group to start, if it creates that.
@@ -34,19 +33,16 @@ pub struct Wish {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     Argument,
-    /// `queen.default_subscription_mode`, which may have its built-in value.
+    /// `queen.default_subscription_mode`.
     Setting,
     /// The built-in default of the sidecar.
     Sidecar,
 }
 
 impl Wish {
-    /// With the recommended defaults, a group gets all stored messages unless somebody has chosen otherwise.
-    pub fn in_queue(self, tables: &Tables, queue: &Queue, group: &str) -> Start {
-        let gets_all = self.source != Source::Argument && queue.setup.follows(Rule::GroupsStartAtOldest)
-            // Asking who has set the value takes a query, and matters only for a new group.
-            && subscription::find(tables, queue.qid, group).is_none()
-            && (self.source == Source::Sidecar || !settings::is_default_subscription_mode_chosen());
+    /// The sidecar leaves the start to the queue's preset, unless somebody has chosen one.
+    pub fn in_queue(self, queue: &Queue) -> Start {
+        let gets_all = self.source == Source::Sidecar && queue.setup.preset == Preset::Recommended;
         if gets_all { Start::All } else { self.start }
     }
 }

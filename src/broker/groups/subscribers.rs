@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::groups::event_type;
 use crate::tables::groups::subscription::{self, Start, Subscription};
 use crate::tables::queues::queue::{self, Queue};
-use crate::tables::workers::{subscriber_claim, worker_report};
+use crate::tables::workers::subscriber_claim;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::roster::{Report, Roster};
 use queen_core::events::{StartAt, Subscriber};
@@ -68,14 +68,8 @@ pub fn after_report(
     // Pops report a queue whose options are damaged.
     let Ok(Some(mut group)) = caller.find_declared() else { return Ok(()) };
     let subscriber = details.subscriber.as_deref().and_then(|settings| Subscriber::parse(settings).ok());
-    let report = Report {
-        worker,
-        terms: subscriber.map(|subscriber| Rc::new(subscriber.terms())),
-        types: &details.job_types,
-        started_at: worker_report::times(tables, tenant, worker, caller.group)
-            .map_or(Timestamp::MAX, |(first, _)| first),
-        is_stopped: details.is_stopped,
-    };
+    let Some(subscriber) = subscriber else { return caller.follow_claims(&mut group) };
+    let report = Report { worker, terms: Rc::new(subscriber.terms()), is_stopped: details.is_stopped };
     for entry in caller.roster(&group, |recent| recent.of_worker(worker).is_some()).after_report(&report) {
         subscriber_claim::replace(tables, group.row.gid, &entry);
     }
@@ -184,7 +178,7 @@ impl<'a> Caller<'a> {
         if row.conflation {
             let message = "the group has conflation, so an event of another type would replace those of a subscriber";
             return Err(error(ErrorKind::InvalidOption, message).with_hint(
-                "Use a new group. It gets all stored events again, unless the subscriber's option start is \"now\" (libraries from 0.6 on); \
+                "Use a new group. It gets all stored events again, unless the subscriber's option start is \"now\"; \
                  for that, start it before you stop the old group's consumers, and let those catch up.",
             ));
         }

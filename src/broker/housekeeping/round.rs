@@ -24,7 +24,7 @@ use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::consume::rate_window;
 use crate::tables::database::hold::{self, Hold};
-use crate::tables::database::{compatible_release, restored_table};
+use crate::tables::database::restored_table;
 use crate::tables::dead_letters::{dlq_tally, group_replay, replayed_failure, setup_event};
 use crate::tables::groups::early_loss;
 use crate::tables::groups::{event_type, first_poll, group_activity, missed_count};
@@ -290,9 +290,7 @@ fn apply_retention_to(qid: QueueNo, bookmarks: &mut Bookmarks, until: Steady, re
         removed.took += clock::steady() - began;
         return Ok(false);
     }
-    let empty_partition =
-        if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
-    Ok(expiry::apply(&tables, &queue, bookmarks, Some(until), empty_partition, removed))
+    Ok(expiry::apply(&tables, &queue, bookmarks, Some(until), EmptyPartition::Drop, removed))
 }
 
 fn warn_of_failure(qid: QueueNo, message: &str) {

@@ -29,7 +29,7 @@ impl TypeFinder {
     /// If the groups look in different places, a declared type wins.
     pub fn find(&self, payload: &str, headers: Option<&str>) -> Option<String> {
         let is_declared = |name: &str| self.declared.contains(name);
-        let found = self.paths.iter().filter_map(|path| type_of(payload, headers, path, is_declared));
+        let found = self.paths.iter().filter_map(|path| type_of(payload, headers, path));
         found.min_by_key(|name| !is_declared(name))
     }
 

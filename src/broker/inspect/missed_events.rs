@@ -57,8 +57,7 @@ fn of_group(tables: &Tables, queue: &Queue, group: &Subscription, subscriber: &S
         if ignored_event::contains(tables, (gid, message.partition.pid), message.offset) {
             let (payload, _) = opener.open_for_list(message.frame.payload, message.frame.encrypted);
             let headers = message.frame.headers.and_then(|raw| str::from_utf8(raw).ok());
-            if let Some(name) = type_of(&payload, headers, &subscriber.type_at, has_handler).filter(|name| is_new(name))
-            {
+            if let Some(name) = type_of(&payload, headers, &subscriber.type_at).filter(|name| is_new(name)) {
                 *missed.entry(if has_handler(&name) { name } else { ALL_TYPES.to_owned() }).or_default() += 1;
             }
         }

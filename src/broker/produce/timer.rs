@@ -23,13 +23,12 @@ use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
-use crate::tables::database::{compatible_release, hold};
+use crate::tables::database::hold;
 use crate::tables::flows::flow_wait;
 use crate::tables::produce::timer::{self, NewTimer, Share, Timer};
 use crate::tables::queues::queue;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition;
-use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
@@ -79,16 +78,6 @@ pub struct Scheduled {
 pub enum Writing {
     Now,
     AtCommit,
-}
-
-impl Writing {
-    pub fn of_push() -> Self {
-        if Rule::KeyedTimersWaitForCommit.holds_with(compatible_release::defaults()) {
-            Self::AtCommit
-        } else {
-            Self::Now
-        }
-    }
 }
 
 /// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message

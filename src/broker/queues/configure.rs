@@ -3,28 +3,19 @@
 use crate::broker::groups::blocking;
 use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
-use queen_core::defaults::Rule;
 use queen_core::types::TenantId;
 
-use crate::error::{Error, ErrorKind, Result, error};
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
+use crate::tables::database::http_preset;
 use crate::tables::dead_letters::{dead_letter, dlq_event};
 use crate::tables::groups::subscription;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, Mode, QueueOptions};
-
-/// Whether a caller may change the governance options, which decide who approves replays and which data is kept.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Governance {
-    Allowed,
-    /// The caller may set them only for a new queue, and never `deadLetterEffect`, which names a function to run.
-    Refused,
-}
 
 /// Changes options of a queue, given as a JSON object, and creates the queue if it does not exist. Returns all options
 /// of the queue. The default options depend on `interface` (SQL or the HTTP API).
@@ -35,35 +26,25 @@ pub fn configure(
     changes: &str,
     mode: Mode,
     interface: Interface,
-    governance: Governance,
 ) -> Result<QueueOptions> {
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
     let found = queue::find(tables, tenant, name)?;
-    let mut setup =
-        found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| Setup::clone(&queue.setup));
-    let (compatibility, defaults) =
-        (compatible_release::read(), queue::default_options(tables, tenant, name, interface, setup.defaults)?);
+    let mut setup = found
+        .as_ref()
+        .map_or_else(|| Setup::new(http_preset::of_new_queue(interface)), |queue| Setup::clone(&queue.setup));
+    let defaults = queue::default_options(tables, tenant, name, interface, setup.preset)?;
     let Some(queue) = found else {
-        let mut options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
-        if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
-            return Err(needs_admin("setting deadLetterEffect"));
-        }
+        let mut options = defaults.merge_with_defaults(changes, mode, &defaults)?;
         let setup = setup.after_configure(changes, mode, &defaults, &options);
         setup.leave_room_for_retries(&mut options);
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
-    if setup.follows(Rule::WorkersKeepSharedHistory) && subscription::of_queue(tables, queue.qid).len() > 1 {
+    if subscription::of_queue(tables, queue.qid).len() > 1 {
         setup.forget_short_retention(&defaults);
     }
-    let mut options = compatibility.change_options(&queue.options, changes, mode, &setup.without_choices(&defaults))?;
-    if governance == Governance::Refused
-        && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
-    {
-        let names: Vec<&str> = changed.keys().map(String::as_str).collect();
-        return Err(needs_admin(&format!("changing {} of an existing queue", names.join(", "))));
-    }
+    let mut options = queue.options.merge_with_defaults(changes, mode, &setup.without_choices(&defaults))?;
     // Otherwise one administrator could turn the option off, discard, and turn it on again.
     if queue.options.require_discard_approval
         && !options.require_discard_approval
@@ -89,9 +70,7 @@ pub fn configure(
     if options != *queue.options {
         reserve::release_if_full();
     }
-    if setup.follows(Rule::ChosenOptionsWin) {
-        adapt_groups(tables, &queue, &options, &setup);
-    }
+    adapt_groups(tables, &queue, &options, &setup);
     change(tables, &queue, &options, &setup);
     group_options::name_exempt_groups(tables, &queue, changes);
     Ok(options)
@@ -140,11 +119,6 @@ pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, set
     if (&options.namespace, &options.task) != (&queue.options.namespace, &queue.options.task) || groups.is_empty() {
         transaction::wake_consumers(queue.qid);
     }
-}
-
-fn needs_admin(action: &str) -> Error {
-    error(ErrorKind::PermissionDenied, format!("{action} needs the role queen_admin"))
-        .with_hint("Call queen.configure as a member of queen_admin, or use a current sidecar as an admin client.")
 }
 
 /// Records in the audit log any change to sensitive options, such as those for replay approval and retention.

@@ -9,10 +9,10 @@ use crate::broker::rights::caller;
 use crate::error::Result;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::{Start, Subscription};
 use crate::tables::groups::{first_wait, subscription};
 use crate::tables::queues::queue::{self, Queue};
+use queen_core::defaults::Preset;
 use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
 use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
 use queen_core::types::TenantId;
@@ -27,8 +27,10 @@ fn options_and_setup(
     if let Some(queue) = found {
         return Ok((QueueOptions::clone(&queue.options), Setup::clone(&queue.setup)));
     }
-    let defaults = compatible_release::defaults();
-    Ok((queue::default_options(tables, tenant, name, Interface::Sql, defaults)?, Setup::new(defaults)))
+    Ok((
+        queue::default_options(tables, tenant, name, Interface::Sql, Preset::Recommended)?,
+        Setup::new(Preset::Recommended),
+    ))
 }
 
 /// Calls `visit` with the queue as the worker of a group finds it.
@@ -147,7 +149,7 @@ pub fn before_pop(
     // A worker changes no ordered queue that another group reads, so its pops need not try.
     let needs_worker = |(own, queue): &(Option<Subscription>, Queue)| {
         own.is_none()
-            || (queue.setup.awaits_worker(&queue.options)
+            || (queue.setup.awaits_worker()
                 && (queue.options.parallel == Parallel::All
                     || !neighbours(tables, tenant, name, Some(queue), group)
                         .iter()
@@ -188,8 +190,8 @@ pub fn declare_rate(tables: &Tables, tenant: TenantId, name: &str, limit: i32, s
     let changes = serde_json::json!({"rateLimit": limit, "ratePeriodSeconds": seconds}).to_string();
     let checked = before.merge(&changes, queen_core::options::Mode::Merge)?;
     let mut options = before.clone();
-    setup.declare_explicitly(&mut options, "rateLimit", checked.rate_limit);
-    setup.declare_explicitly(&mut options, "ratePeriodSeconds", checked.rate_period_seconds);
+    setup.declare(&mut options, "rateLimit", checked.rate_limit);
+    setup.declare(&mut options, "ratePeriodSeconds", checked.rate_period_seconds);
     let Some(queue) = found else { return configure::create(tables, tenant, name, &before, &options, setup) };
     reserve::release_if_full();
     configure::change(tables, &queue, &options, &setup);

@@ -14,7 +14,6 @@ use crate::pg::rows::invalidation::queues_changed;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::{dead_letter, discard_request, dlq_event};
 use crate::tables::flows::{flow, flow_wait};
 use crate::tables::groups::{first_wait, subscription};
@@ -23,7 +22,7 @@ use crate::tables::produce::{cron, timer};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{erased_messages, removed_messages};
 use crate::tables::storage::{partition, queue_summary};
-use queen_core::options::Interface;
+use queen_core::options::QueueOptions;
 use queen_core::types::{QueueNo, TenantId};
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
@@ -117,8 +116,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
     records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?.count;
     // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and
     // recreating a queue resets them.
-    let recreated =
-        compatible_release::queue_defaults(&queue.name, Interface::QueenMq, compatible_release::defaults())?;
+    let recreated = queue.setup.preset.options(&queue.name, &QueueOptions::default());
     let governance = queue.options.governance_changes(&recreated);
     dlq_event::note(
         "queue_dropped",

@@ -7,7 +7,7 @@ use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::error::Result;
 use crate::pg::shared::retry_counts;
-use crate::tables::database::compatible_release;
+use crate::tables::database::http_preset;
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::failed_attempt::{self, FailedAttempt};
@@ -90,18 +90,18 @@ pub fn policy(
         retry_limit,
         dead_letter: options.dead_letter_enabled(),
         conflating: consumer.group.conflation,
-        counting: counting(),
+        counting: counting(consumer),
         narrowing: None,
     }
 }
 
 /// Returns how the group's failing batches narrow in an ordered partition.
 pub fn narrowing(consumer: &Consumer<'_>) -> Option<Narrowing> {
-    Narrowing::of(&consumer.options(), counting(), consumer.group.conflation)
+    Narrowing::of(&consumer.options(), counting(consumer), consumer.group.conflation)
 }
 
-pub fn counting() -> Counting {
-    Counting::of(compatible_release::defaults())
+pub fn counting(consumer: &Consumer<'_>) -> Counting {
+    Counting::of(consumer.queue.setup.preset, consumer.queue.options.retry_backoff, http_preset::read)
 }
 
 /// Returns the end of the pause before a returned message comes again, or `None` if there is no pause. `failures` is its

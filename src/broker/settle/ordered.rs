@@ -79,7 +79,7 @@ fn locate(consumer: &Consumer<'_>, cursor: &Cursor, span: &Span<'_>, acks: &[Ack
     for ack in acks {
         let position = ordered_offsets::find(consumer, cursor, span, ack.transaction_id)?;
         let status = match ack.as_retry() {
-            Some(request) => failure::counting().status_of_retry(request, *subscribers),
+            Some(request) => failure::counting(consumer).status_of_retry(request, *subscribers),
             None => failure::status(consumer, ack),
         };
         items.push(Acknowledgment { position, status });

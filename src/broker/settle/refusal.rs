@@ -5,9 +5,9 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
-use crate::tables::database::compatible_release;
 use crate::tables::settle::refused_job;
 use crate::tables::workers::worker_report;
+use queen_core::defaults::UNKNOWN_JOBS_WAIT;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
 use queen_core::types::{LeaseId, Micros, Offset, TenantId};
@@ -47,7 +47,7 @@ impl Refusal<'_> {
             transaction::wake_some_consumers(queue.qid, 1);
         }
         let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);
-        let wait = self.wait.or_else(|| compatible_release::defaults()?.unknown_jobs_wait());
+        let wait = self.wait.unwrap_or(UNKNOWN_JOBS_WAIT);
         refusal::pause(
             wait,
             clock::now() - noted.first_at,

@@ -44,19 +44,6 @@ pub fn may_execute(function: &str) -> bool {
     }
 }
 
-/// Returns whether `role` is the only source of the current user's right to execute `function`, which is a signature
-/// with its schema. The caller knows that the user has the right for all queues, so the role of services does not count.
-pub fn may_execute_only_through(role: &str, function: &str) -> bool {
-    // SAFETY: `GetUserId` only reads a variable of this backend.
-    let user = unsafe { pg_sys::GetUserId() };
-    let statement = "SELECT 1 FROM pg_proc p CROSS JOIN aclexplode(p.proacl) a \
-                      WHERE p.oid = $1::regprocedure AND a.grantee IS DISTINCT FROM to_regrole($2)::oid \
-                        AND a.grantee NOT IN (SELECT s.role::oid FROM queen.service_role s) \
-                        AND (a.grantee = 0 OR pg_has_role($3, a.grantee, 'USAGE'))";
-    let args = [function.into(), role.into(), user.into()];
-    crate::pg::calls::spi::select("checking a privilege", statement, &args, |_| Ok(())).is_empty()
-}
-
 /// Returns whether the current user may change this superuser-only setting, for example through
 /// `GRANT SET ON PARAMETER`.
 pub fn may_set(setting: &CStr) -> bool {

@@ -1,7 +1,6 @@
 //! This process: its clock, settings, errors, memory and sleeps.
 
 pub mod cached_file;
-pub mod cancel_timer;
 pub mod client;
 pub mod clock;
 pub mod database;

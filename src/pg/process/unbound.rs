@@ -3,7 +3,7 @@
 #![allow(unsafe_code, non_snake_case)]
 
 use pgrx::pg_sys::{self, BlockNumber, Oid, QueryDesc, Relation};
-use std::ffi::{c_char, c_int, c_uint};
+use std::ffi::{c_char, c_int};
 
 macro_rules! guarded {
     ($(fn $name:ident($($argument:ident: $type:ty),*) $(-> $result:ty)?;)*) => {$(
@@ -20,10 +20,7 @@ macro_rules! guarded {
 guarded! {
     fn AtPrepare_Notify();
     fn GetDatabasePath(database: Oid, tablespace: Oid) -> *mut c_char;
-    fn RegisterTimeout(id: c_uint, handler: extern "C" fn()) -> c_uint;
     fn RelationTruncate(relation: Relation, blocks: BlockNumber);
-    fn disable_timeout(id: c_uint, keeps_indicator: bool);
-    fn enable_timeout_after(id: c_uint, milliseconds: c_int);
     fn nextval_internal(sequence: Oid, checks_permissions: bool) -> i64;
     fn pq_check_connection() -> bool;
 }

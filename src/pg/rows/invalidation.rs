@@ -1,4 +1,4 @@
-//! Tells all backends that queues, groups, grants or the compatibility have changed, so that they clear their caches.
+//! Tells all backends that queues, groups, grants or the preset for HTTP have changed, so that they clear their caches.
 #![allow(unsafe_code)]
 
 use crate::pg::process::database;
@@ -37,14 +37,14 @@ pub fn list_changed() {
 static COMPATIBILITY_GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// Returns a number that rises after each commit that changed `queen.compatible_release`.
-pub fn compatibility_generation() -> u64 {
+pub fn http_preset_generation() -> u64 {
     // SAFETY: processing invalidation messages is safe here, because PostgreSQL also does it whenever it locks a table.
     unsafe { pg_sys::AcceptInvalidationMessages() };
     COMPATIBILITY_GENERATION.load(Relaxed)
 }
 
 /// When this transaction commits, notifies every backend that `queen.compatible_release` has changed.
-pub fn compatibility_changed() {
+pub fn http_preset_changed() {
     COMPATIBILITY_GENERATION.fetch_add(1, Relaxed);
     // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[COMPATIBLE_RELEASE].oid()) }

@@ -1,7 +1,7 @@
 //! The state of the whole database: its version, its defaults and its restore.
 
 pub mod added_columns;
-pub mod compatible_release;
 pub mod hold;
+pub mod http_preset;
 pub mod restored_table;
 pub mod version_history;

@@ -18,8 +18,6 @@ const MESSAGES: Column<i64> = Column::at(3);
 pub enum Cause {
     /// Retention has deleted them before the group had settled them.
     DeletedUnread,
-    /// A pop has delivered them still encrypted.
-    Undecrypted,
     /// `erase` has deleted them before the group had settled them.
     Erased,
 }
@@ -27,7 +25,6 @@ pub enum Cause {
 pub fn add(tables: &Tables, gid: GroupNo, cause: Cause, messages: i64) {
     let cause = match cause {
         Cause::DeletedUnread => "deleted_unread",
-        Cause::Undecrypted => "undecrypted",
         Cause::Erased => "erased",
     };
     let row = [gid.into(), Value::Text(cause), Value::Time(clock::now()), Value::Int8(messages)];

@@ -14,9 +14,9 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::common::new_name;
-use crate::tables::database::compatible_release;
+use crate::tables::database::http_preset;
 use foldhash::HashMap;
-use queen_core::defaults::{Defaults, Rule};
+use queen_core::defaults::Preset;
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::types::{Micros, QueueNo, TenantId, Timestamp};
@@ -201,36 +201,34 @@ pub fn find_or_create(tables: &Tables, tenant: TenantId, name: &str, interface: 
     let queue = match find(tables, tenant, name)? {
         Some(queue) => queue,
         None => {
-            let defaults = compatible_release::defaults();
-            let options = if Rule::PushCreatesLikeConfigure.holds_with(defaults) {
-                default_options(tables, tenant, name, interface, defaults)?
-            } else {
-                compatible_release::pushed_queue_defaults(name, interface, defaults)?
-            };
-            create(tables, tenant, name, options, Setup::new(defaults))?
+            let preset = http_preset::of_new_queue(interface);
+            let options = preset.options_of_pushed_queue(name, &http_preset::base_options(interface)?);
+            create(tables, tenant, name, apart_from_sources(tables, tenant, name, options), Setup::new(preset))?
         }
     };
     unlock(name_lock(tenant, name));
     Ok(queue)
 }
 
-/// Returns the default options of a queue. If a suffix in `deadLetterTo` leads to it, it gets no namespace and no task,
-/// because their readers would take the copies of their own dead letters for new work.
+/// Returns the options that `configure` gives a new queue, and to which it resets those of an existing one.
 pub fn default_options(
     tables: &Tables,
     tenant: TenantId,
     name: &str,
     interface: Interface,
-    defaults: Option<Defaults>,
+    preset: Preset,
 ) -> Result<QueueOptions> {
-    let mut options = compatible_release::queue_defaults(name, interface, defaults)?;
+    Ok(apart_from_sources(tables, tenant, name, preset.options(name, &http_preset::base_options(interface)?)))
+}
+
+/// If a suffix in `deadLetterTo` leads to the queue, takes its namespace and task, because their readers would take the
+/// copies of their own dead letters for new work.
+fn apart_from_sources(tables: &Tables, tenant: TenantId, name: &str, mut options: QueueOptions) -> QueueOptions {
     let mut sources = name.match_indices('.').filter_map(|(end, _)| find(tables, tenant, &name[..end]).ok()?);
-    if Rule::CopiesHaveNoNamespace.holds_with(defaults)
-        && sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name))
-    {
+    if sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name)) {
         (options.namespace, options.task) = Default::default();
     }
-    Ok(options)
+    options
 }
 
 /// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.

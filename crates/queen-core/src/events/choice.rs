@@ -6,8 +6,6 @@ use super::Route;
 const MAX_IGNORED_WINDOW: usize = 64;
 /// A window that a batch has used up grows by this factor.
 const WINDOW_GROWTH: usize = 8;
-/// Under [`DeferredBatch::Shrinks`], a batch stays whole for so many deferrals, which is enough for a short outage.
-const WHOLE_DEFERRALS: i32 = 3;
 
 /// An event, and what becomes of it.
 #[derive(PartialEq, Debug)]
@@ -35,39 +33,14 @@ impl Past {
     pub const NEW: Self = Self::Clean { deferrals: 0 };
 }
 
-/// What becomes of a batch that its handler keeps deferring.
-#[derive(Clone, Copy, Default)]
-pub enum DeferredBatch {
-    /// It comes again as it is.
-    #[default]
-    StaysWhole,
-    /// Its largest size is halved each time, because one of its events may be waiting for another one.
-    Shrinks,
-}
-
-impl DeferredBatch {
-    fn size(self, declared: usize, deferrals: i32) -> usize {
-        match self {
-            Self::StaysWhole => declared,
-            Self::Shrinks => (declared >> (deferrals - WHOLE_DEFERRALS).clamp(0, 31)).max(1),
-        }
-    }
-}
-
 /// The events that a lease has so far.
 #[derive(Clone, Copy, Default)]
 pub struct OpenLease {
-    deferred: DeferredBatch,
     kind: Option<(Route, Past)>,
     events: usize,
 }
 
 impl OpenLease {
-    /// Returns a lease without events.
-    pub fn new(deferred: DeferredBatch) -> Self {
-        Self { deferred, kind: None, events: 0 }
-    }
-
     /// Adds so many events, which begin with one of this route and past.
     pub fn add(&mut self, route: Route, past: Past, events: usize) {
         self.kind = Some((route, past));
@@ -87,9 +60,7 @@ impl OpenLease {
     fn room_for(&self, route: Route, past: Past) -> usize {
         match (route, past) {
             _ if self.kind.is_some_and(|kind| kind != (route, past)) => 0,
-            (Route::Batch { size, .. }, Past::Clean { deferrals }) => {
-                self.deferred.size(size as usize, deferrals).saturating_sub(self.events)
-            }
+            (Route::Batch { size, .. }, Past::Clean { .. }) => (size as usize).saturating_sub(self.events),
             _ => usize::from(self.events == 0),
         }
     }
@@ -217,13 +188,6 @@ mod tests {
         ] {
             assert_eq!(choice(&OpenLease::default(), window, letters), expected, "{letters}");
         }
-    }
-
-    #[test]
-    fn a_batch_shrinks_from_its_fourth_deferral_down_to_single_events() {
-        let sizes = |batch: DeferredBatch| [0, 3, 4, 5, 9, 10, i32::MAX].map(|deferrals| batch.size(100, deferrals));
-        assert_eq!(sizes(DeferredBatch::Shrinks), [100, 100, 50, 25, 1, 1, 1]);
-        assert_eq!(sizes(DeferredBatch::StaysWhole), [100; 7]);
     }
 
     #[test]

@@ -12,14 +12,8 @@ type Members<'a> = HashMap<String, &'a RawValue>;
 
 /// Returns the text at `path` in the payload. With an empty path, looks in the usual places.
 ///
-/// A header of the HTTP binding of CloudEvents counts as that binding says, unless the group has a handler for the type
-/// that it gets without decoding. Subscribers of 0.4.0 rely on that one.
-pub fn type_of(
-    payload: &str,
-    headers: Option<&str>,
-    path: &[String],
-    has_handler: impl Fn(&str) -> bool,
-) -> Option<String> {
+/// A header of the HTTP binding of CloudEvents counts as that binding says.
+pub fn type_of(payload: &str, headers: Option<&str>, path: &[String]) -> Option<String> {
     let text =
         |json: &str| serde_json::from_str::<String>(json).ok().filter(|text| !text.is_empty() && !text.contains('\0'));
     if !path.is_empty() {
@@ -27,14 +21,11 @@ pub fn type_of(
         return text(path.iter().try_fold(payload, member)?);
     }
     let headers = headers.and_then(Headers::parse).unwrap_or_default();
-    let literal = HEADERS.iter().find_map(|name| headers.get(name)).or_else(|| {
+    let decoded = headers.get_in_any_case(HEADERS[0]).and_then(|value| decode_http_header(&value));
+    decoded.or_else(|| HEADERS.iter().find_map(|name| headers.get(name))).or_else(|| {
         let members: Members<'_> = serde_json::from_str(payload).ok()?;
         MEMBERS.iter().find_map(|name| text(members.get(*name)?.get()))
-    });
-    if literal.as_deref().is_some_and(has_handler) {
-        return literal;
-    }
-    headers.get_in_any_case(HEADERS[0]).and_then(|value| decode_http_header(&value)).or(literal)
+    })
 }
 
 /// Removes double quotes with their escapes, and then decodes percent signs once (section 3.1.3.2 of the binding).
@@ -69,24 +60,23 @@ mod tests {
             (r#"["a"]"#, None, "", None),
         ] {
             let path: Vec<_> = path.split_whitespace().map(str::to_owned).collect();
-            assert_eq!(type_of(payload, headers, &path, |_| false).as_deref(), expected, "{payload}");
+            assert_eq!(type_of(payload, headers, &path).as_deref(), expected, "{payload}");
         }
     }
 
     #[test]
-    fn a_header_is_read_as_in_http_unless_the_literal_type_has_a_handler() {
-        for (headers, handled, expected) in [
-            (r#"{"Ce-Type": "paid"}"#, "", "paid"),
-            (r#"{"Ce-Type": "paid"}"#, "card", "card"),
-            (r#"{"ce-type": "%E2%82%ac%20in%2520"}"#, "", "€ in%20"),
-            (r#"{"ce-type": "a%20b"}"#, "a%20b", "a%20b"),
-            (r#"{"CE-TYPE": "\"a \\\"b\\\"\""}"#, "", "a \"b\""),
-            (r#"{"ce-type": "100%"}"#, "", "100%"),
-            (r#"{"ce-type": "%C0%A0"}"#, "", "%C0%A0"),
-            (r#"{"ce-type": "%00"}"#, "", "%00"),
-            (r#"{"ce_type": "a%20b"}"#, "", "a%20b"),
+    fn a_header_is_read_as_in_http() {
+        for (headers, expected) in [
+            (r#"{"Ce-Type": "paid"}"#, "paid"),
+            (r#"{"ce-type": "%E2%82%ac%20in%2520"}"#, "€ in%20"),
+            (r#"{"ce-type": "a%20b"}"#, "a b"),
+            (r#"{"CE-TYPE": "\"a \\\"b\\\"\""}"#, "a \"b\""),
+            (r#"{"ce-type": "100%"}"#, "100%"),
+            (r#"{"ce-type": "%C0%A0"}"#, "%C0%A0"),
+            (r#"{"ce-type": "%00"}"#, "%00"),
+            (r#"{"ce_type": "a%20b"}"#, "a%20b"),
         ] {
-            let found = type_of(r#"{"type": "card"}"#, Some(headers), &[], |name| name == handled);
+            let found = type_of(r#"{"type": "card"}"#, Some(headers), &[]);
             assert_eq!(found.as_deref(), Some(expected), "{headers}");
         }
     }

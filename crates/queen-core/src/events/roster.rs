@@ -1,12 +1,11 @@
 //! Keeps track of which subscribers of a group live, and which terms each has. [`claims`] ranks their versions.
 //!
 //! A declaration or a pop has settings, but no name of a worker, so it makes an *anonymous* entry for its application. A
-//! report makes a *named* entry. The libraries of 0.4.0 report no settings, so theirs come from an anonymous entry.
+//! report makes a *named* entry.
 
 use super::terms::{Agreement, Terms};
 use crate::delivery::behind::SILENCE;
 use crate::jobs::claims::{self, Claim};
-use crate::jobs::worker_report::JobTypes;
 use crate::options::GroupOptions;
 use crate::types::{Micros, Timestamp};
 use std::cmp::Reverse;
@@ -15,8 +14,6 @@ use std::rc::Rc;
 
 /// A pop renews its entry after this time, which is as often as a worker reports.
 pub const POP_RENEWAL: Micros = Micros::from_seconds(10);
-/// An `application_name` that begins so was chosen by a library, and goes on with the host and the process id.
-const NAME_OF_ONE_PROCESS: &str = "queen-jobs ";
 
 /// The claim of a worker, or that of an application to one version.
 #[derive(Clone, Debug)]
@@ -48,12 +45,8 @@ pub struct Start {
 pub struct Report<'a> {
     /// The name of the worker.
     pub worker: &'a str,
-    /// `None` if it has not reported its settings.
-    pub terms: Option<Rc<Terms>>,
-    /// The types of its handlers, if it has reported any.
-    pub types: &'a JobTypes,
-    /// Its first report since its last silence.
-    pub started_at: Timestamp,
+    /// What its settings claim.
+    pub terms: Rc<Terms>,
     /// Whether this is its last report.
     pub is_stopped: bool,
 }
@@ -156,42 +149,15 @@ impl<'a> Roster<'a> {
         own
     }
 
-    /// Returns nothing if the worker's terms are unknown.
+    /// A report keeps the worker's claim alive, and its last one ends the claims to its version.
     pub fn after_report(&self, report: &Report<'_>) -> Vec<Entry> {
-        let own = match &report.terms {
-            Some(terms) => self.continuing(terms.clone(), self.of_version(terms.version()).and_then(|one| one.start)),
-            None => {
-                let Some(source) = self.source_of_terms(report) else { return Vec::new() };
-                self.continuing(source.terms.clone(), source.start)
-            }
-        };
+        let start = self.of_version(report.terms.version()).and_then(|entry| entry.start);
+        let own = self.continuing(report.terms.clone(), start);
         let own = Entry { worker: report.worker.to_owned(), ..own };
         if !report.is_stopped {
             return vec![own];
         }
         self.of_version(own.claim.version).into_iter().chain([&own]).map(|entry| self.stopped(entry)).collect()
-    }
-
-    /// Finds the terms of a worker that does not report them: those that its application has declared last before the
-    /// worker's first report, with the same types. If that is lost, they are those of the application's last pop.
-    fn source_of_terms(&self, report: &Report<'_>) -> Option<&Entry> {
-        let fits = |entry: &&Entry| report.types.0.is_empty() || report.types.is_exactly(&entry.terms.types);
-        let last_declared = |upto: Timestamp| {
-            let earlier = self.own_anonymous().filter(|entry| entry.start.is_none_or(|start| start.at <= upto));
-            earlier.filter(fits).max_by_key(|one| (one.start.map(|start| start.at), one.claim.seen_at, one.claim.since))
-        };
-        let Some(own) = self.of_worker(report.worker) else { return last_declared(report.started_at) };
-        if !fits(&own) {
-            return last_declared(self.now);
-        }
-        // A container that was killed can come back with other code, under the same name.
-        let may_be_new = self.application.starts_with(NAME_OF_ONE_PROCESS) || report.started_at > own.claim.seen_at;
-        let is_restart = |declared: &&Entry| {
-            may_be_new
-                && declared.start.is_some_and(|start| start.at > own.claim.seen_at)
-                && !self.entries.iter().any(|other| !other.is_anonymous() && other.start == declared.start)
-        };
-        last_declared(self.now).filter(is_restart).or(Some(own))
     }
 
     /// Returns the terms that count for a group with these options. After an outage, a silent worker keeps what the group

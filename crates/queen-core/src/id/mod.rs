@@ -159,9 +159,8 @@ const SHARD_KEY_BITS: u32 = 28;
 
 /// Returns a random id for the partition with this key.
 ///
-/// If the queues are distributed over several servers (shards), the id tells to which of them a message must be
-/// acknowledged: it then is a UUIDv8 that ends with the number of the shard. The ids of shard 0, and of a server without
-/// shards, are UUIDv4.
+/// The id is a UUIDv4. In a database that has been a shard behind a router, stored ids are UUIDv8 that end with the number of
+/// the shard.
 pub fn partition_id(partition: PartitionNo) -> PartitionId {
     let id = Uuid::new_v4().as_u128();
     PartitionId::new(match partition.raw() as u128 >> SHARD_KEY_BITS {

@@ -12,5 +12,5 @@ pub fn read(word: &str) -> Option<&'static str> {
     }
 }
 
-/// What the sidecar passes if nobody has chosen a start: `all` in a queue with the recommended defaults, and otherwise `new`.
+/// What the sidecar passes if nobody has chosen a start: `all` in a queue with the recommended preset, and otherwise `new`.
 pub const UNCHOSEN: &str = "as the queue has it";

@@ -10,14 +10,14 @@ const UNKNOWN_JOB_PAUSE: Micros = Micros::from_seconds(10);
 
 /// Returns the pause before the job's next delivery, or `None` if it becomes a dead letter. `wait` is the worker's option.
 /// `number` tells the job from its neighbours.
-pub fn pause(wait: Option<Micros>, refused_for: Micros, has_other_handler: bool, number: i64) -> Option<Micros> {
-    if wait != Some(Micros::ZERO) && has_other_handler {
+pub fn pause(wait: Micros, refused_for: Micros, has_other_handler: bool, number: i64) -> Option<Micros> {
+    if wait != Micros::ZERO && has_other_handler {
         // Jobs that are due together all go to the worker with the most room, again and again. Steps of the golden ratio
         // spread them evenly.
         let earlier_ms = if refused_for < HAND_OVER_PAUSE { 0 } else { number.rem_euclid(377) * 233 % 377 };
         return Some(HAND_OVER_PAUSE - Micros::from_millis(earlier_ms));
     }
-    Some((wait? - refused_for).min(UNKNOWN_JOB_PAUSE)).filter(|&left| left > Micros::ZERO)
+    Some((wait - refused_for).min(UNKNOWN_JOB_PAUSE)).filter(|&left| left > Micros::ZERO)
 }
 
 /// Returns the `number` of a job for [`pause`].
@@ -31,8 +31,10 @@ mod tests {
 
     #[test]
     fn jobs_that_are_refused_again_come_back_one_by_one() {
-        let mut pauses: Vec<i64> =
-            (0..40).filter_map(|number| pause(None, Micros::new(1_000_000), true, number)).map(Micros::raw).collect();
+        let mut pauses: Vec<i64> = (0..40)
+            .filter_map(|number| pause(UNKNOWN_JOB_PAUSE, Micros::new(1_000_000), true, number))
+            .map(Micros::raw)
+            .collect();
         pauses.sort_unstable();
         assert!(pauses.windows(2).all(|two| two[1] - two[0] >= 5000), "{pauses:?}");
         assert!(pauses[0] > 500_000 && pauses[39] <= 1_000_000, "{pauses:?}");

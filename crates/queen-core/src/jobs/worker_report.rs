@@ -5,7 +5,6 @@ use crate::segment::transaction_hash;
 use crate::types::LeaseId;
 use crate::{id, input, names};
 use serde_json::Value;
-use std::collections::BTreeSet;
 
 /// Maximum number of queues in a report.
 pub const MAX_QUEUES: usize = 1000;
@@ -50,11 +49,6 @@ impl JobTypes {
     pub fn contains(&self, name: &str) -> bool {
         let wanted = Self::hash(name);
         self.0.chunks(wanted.len()).any(|hash| hash == wanted)
-    }
-
-    /// Returns whether the set has these names, and no others.
-    pub fn is_exactly(&self, names: &BTreeSet<String>) -> bool {
-        self.0.len() == names.len() * size_of::<u32>() && names.iter().all(|name| self.contains(name))
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct Declaration {
     pub effect: Effect,
     /// Whether a group can have a value of its own. The broker must then read the option from the group.
     pub for_groups: bool,
-    /// Tells the reader of the manual where `options/defaults.rs` or `compatibility.rs` chooses another default.
+    /// Tells the reader of the manual where the default depends on more than the preset.
     pub other_default: Option<&'static str>,
 }
 

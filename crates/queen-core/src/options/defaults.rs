@@ -1,6 +1,6 @@
 //! The defaults that depend on how a queue is created. They start from those of `table.rs`.
 
-use super::{Backoff, QueueOptions};
+use super::{Backoff, Parallel, QueueOptions};
 use crate::names::namespace_task;
 
 /// The interface through which a queue is created or configured. Some options have another default in SQL.
@@ -19,10 +19,12 @@ impl Default for QueueOptions {
 }
 
 impl QueueOptions {
-    /// Returns the defaults for queues that `configure` creates.
+    /// Returns the options from which a [preset](crate::defaults::Preset) starts.
     pub fn default_of(interface: Interface) -> Self {
         match interface {
-            Interface::Sql => Self { retry_backoff: Backoff::Exponential, ..Self::configured_default() },
+            Interface::Sql => {
+                Self { retry_backoff: Backoff::Exponential, parallel: Parallel::Default, ..Self::configured_default() }
+            }
             Interface::QueenMq => Self::configured_default(),
         }
     }

@@ -25,6 +25,8 @@ pub struct Jitter(f64);
 impl Eq for Jitter {}
 
 impl Jitter {
+    pub(crate) const RECOMMENDED: Self = Self(0.2);
+
     /// Creates a variation.
     pub fn new(share: f64) -> Option<Self> {
         (0.0..=1.0).contains(&share).then_some(Self(share))

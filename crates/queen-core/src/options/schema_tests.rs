@@ -52,7 +52,11 @@ fn the_words_patterns_and_defaults_of_the_schema_are_those_of_the_readers() {
     let texts =
         ["", "a", "A-b_9", "a b", "é", "a\n", "\u{7f}", "\u{9f}", "s.f", "S.f", "s.9", "s.f.g", &long(63), &long(64)];
     for (name, schema) in schemas() {
-        assert_eq!(stored(&name, "null").as_ref(), Some(&schema["x-default"]), "{name}");
+        assert_eq!(
+            stored(&name, "null").as_ref(),
+            Some(schema.get("x-queen-mq-default").unwrap_or(&schema["x-default"])),
+            "{name}"
+        );
         if let Some(words) = schema["enum"].as_array() {
             for word in words.iter().filter(|word| !word.is_null()) {
                 assert_eq!(stored(&name, word).as_ref(), Some(word), "{name}");

@@ -140,8 +140,7 @@ queue_options! {
     "deadLetterEffect" => dead_letter_effect: String = String::new(), FunctionName, DeadLetters, audit: Audit::Values;
 
     /// The pause before a retry: `fixed` is always `retryDelay`, and `exponential` doubles each time.
-    "retryBackoff" => retry_backoff: Backoff = Backoff::None, Word(&["none", "fixed", "exponential"]), Retries,
-        other_default: Some("`exponential` unless HTTP creates the queue");
+    "retryBackoff" => retry_backoff: Backoff = Backoff::None, Word(&["none", "fixed", "exponential"]), Retries;
 
     /// The longest pause before a retry, in milliseconds. 0 means no limit.
     "retryMaxDelay" => retry_max_delay: i32 = 0, NOT_NEGATIVE, Retries, effect: NEEDS_BACKOFF;
@@ -174,8 +173,7 @@ queue_options! {
 
     /// Which partitions are [parallel](../concepts.md#ordered-and-parallel-partitions), so that several consumers of a group
     /// work in them without order. `default` means only `Default` and the two for [priorities](options.md#priorities).
-    "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery, for_groups: true,
-        other_default: Some("`default` unless HTTP creates the queue");
+    "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery, for_groups: true;
 
     /// [How many messages](options.md#concurrency) a group processes concurrently in all parallel partitions. 0 means no limit.
     "concurrency" => concurrency: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true,

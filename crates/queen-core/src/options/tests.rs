@@ -45,7 +45,7 @@ fn failed_messages_pause_by_default_only_in_queues_created_with_sql() {
     let null = r#"{"retryBackoff": null}"#;
     assert_eq!(sql.merge_with_defaults(null, Mode::Merge, &sql).unwrap(), sql);
     assert_eq!(sql.merge_with_defaults("{}", Mode::Replace, &sql).unwrap(), sql);
-    assert_eq!(sql.merge(null, Mode::Merge).unwrap(), QueueOptions::default_of(Interface::QueenMq));
+    assert_eq!(sql.merge(null, Mode::Merge).unwrap().retry_backoff, Backoff::None);
 }
 
 #[test]

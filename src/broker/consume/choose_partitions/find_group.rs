@@ -9,7 +9,6 @@ use crate::pg::process::clock;
 use crate::tables::groups::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::defaults::Rule;
 use queen_core::options::Interface;
 use queen_core::types::{GroupNo, TenantId, Timestamp};
 
@@ -39,7 +38,9 @@ impl Search<'_> {
             subscription::is_being_added(self.tables, queue.qid, self.group)
                 || subscription::find(self.tables, queue.qid, self.group).is_some()
         };
-        if let Some(at) = self.new_since()
+        // Without a chosen start, the record makes retention wait for the group.
+        let is_unchosen = self.start.as_ref().is_ok_and(|wish| wish.source == start::Source::Setting);
+        if let Some(at) = self.new_since().or_else(|| is_unchosen.then(clock::now))
             && !queue::find(self.tables, tenant, queue_name)?.is_some_and(has_group)
         {
             start::note_wait(self.tables, tenant, queue_name, self.group, at);
@@ -57,8 +58,8 @@ impl Search<'_> {
                 return self.check_conflation(&group);
             }
             // A group that skips older messages would miss the partition's first ones if it were created only then.
-            // With the recommended defaults, retention waits for it from now on.
-            if (new.start.is_new() || queue.setup.follows(Rule::RetentionWaitsForAllGroups)) && !new.conflation {
+            // Retention also waits for it from now on.
+            if !new.conflation {
                 subscribe::for_pop(self.tables, &queue, self.group, by_name, None);
             }
             return Ok(());
@@ -79,7 +80,7 @@ impl Search<'_> {
         let start = match &self.start {
             // `__QUEUE_MODE__`, the group of consumers that do not name a group, always starts with the oldest message.
             _ if self.group == QUEUE_MODE => Start::All,
-            Ok(wish) => wish.in_queue(self.tables, queue, self.group),
+            Ok(wish) => wish.in_queue(queue),
             // A group that exists keeps its start.
             Err(_) if subscription::find(self.tables, queue.qid, self.group).is_some() => Start::All,
             Err(invalid) => return Err(invalid.clone()),

@@ -11,10 +11,8 @@ use crate::pg::commit::transaction;
 use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::database::compatible_release;
 use crate::tables::position::delivery::{self, Delivery, Due};
 use crate::tables::storage::segment;
-use queen_core::defaults::Rule;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::limit::History;
 use queen_core::types::{Offset, Timestamp};
@@ -114,14 +112,10 @@ impl Pop<'_, '_> {
         self.request.budget.isolates(history(due).allowed(self.consumer.options().max_deliveries))
     }
 
-    /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, or with older defaults,
-    /// that holds from the first expiry on, but other partitions may fill the batch.
+    /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, that holds from the first
+    /// expiry on, but other partitions may fill the batch.
     fn comes_singly(&self, due: &Delivery) -> bool {
-        let stays_whole = || {
-            self.consumer.options().max_deliveries > 0
-                && Rule::ExpiredBatchesStayWhole.holds_with(compatible_release::defaults())
-        };
-        self.must_come_alone(due) || (due.lease.is_some() && !stays_whole())
+        self.must_come_alone(due) || (due.lease.is_some() && self.consumer.options().max_deliveries == 0)
     }
 
     fn deliver_new(&mut self) -> Result<()> {

@@ -21,8 +21,8 @@ const MAX_EVENTS: usize = 1000;
 /// A pop or wait that has found so many partitions unchanged assumes that of the others. The other process takes them from
 /// the front of the line.
 const MAX_CHECKED_PARTITIONS: usize = 32;
-/// After so many empty pops without a wait between them, the client evidently waits in another session, as it does behind a
-/// router. It would spin, so it gets the events, and gives them back with a pause.
+/// After so many empty pops without a wait between them, the client evidently waits in another session
+/// or by sleeping. It would spin, so it gets the events, and gives them back with a pause.
 const MAX_EMPTY_POPS: usize = 3;
 
 thread_local! {

@@ -11,12 +11,10 @@ use crate::broker::storage::segment_cache;
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::values::timestamp::iso;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::outcomes::outcome;
 use crate::tables::settle::failed_attempt;
 use queen_core::deadline::NOT_DELIVERED;
-use queen_core::defaults::Rule;
 use queen_core::delivery::limit::Allowed;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
@@ -58,7 +56,7 @@ impl Reader<'_> {
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
             segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
-                let cause = self.cause(range, offset, self.headers_with_deadline(frame));
+                let cause = self.cause(range, offset, Self::headers_with_deadline(frame));
                 match (cause.filter(|_| !found.ignores(offset)), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
                     (Some(_), Some((first, last))) if last == Offset::MAX => deliver = Some((first, offset - 1)),
@@ -89,11 +87,10 @@ impl Reader<'_> {
         }
     }
 
-    /// A copy of a dead letter has the deadline of its original, which is not meant for the readers of copies. With the
-    /// original defaults, somebody has turned `deadlines` on for them, too.
-    fn headers_with_deadline<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
+    /// A copy of a dead letter has the deadline of its original, which is not meant for the readers of copies.
+    fn headers_with_deadline<'a>(frame: &Frame<'a>) -> Option<&'a [u8]> {
         let is_copy = frame.by_broker && frame.transaction_id_text().starts_with(file::COPY_PREFIX);
-        frame.headers.filter(|_| !(is_copy && self.consumer.queue.setup.follows(Rule::CopiesHaveNoDeadline)))
+        frame.headers.filter(|_| !is_copy)
     }
 
     fn cause(&self, range: &Range<'_>, offset: Offset, headers: Option<&[u8]>) -> Option<Cause> {
@@ -118,7 +115,7 @@ impl Reader<'_> {
                     (format!("{NOT_DELIVERED} {} has passed", iso(deadline)), "expired", Class::Expired)
                 }
                 Cause::Deliveries(n) => {
-                    (compatible_release::read().max_deliveries_error(n), "max_deliveries", Class::Poison)
+                    (format!("delivered {n} times and never acknowledged"), "max_deliveries", Class::Poison)
                 }
             };
             let failure = Failure {

@@ -153,8 +153,7 @@ impl Decisions {
         let headers = record.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
         let is_ignored =
             |name: String| own.ignored_types.contains(&name) || !(types.contains(&name) || types.contains(ALL_TYPES));
-        tally.ignores_repair |= !types.is_empty()
-            && type_of(payload, headers, &own.type_at, |name| types.contains(name)).is_some_and(is_ignored);
+        tally.ignores_repair |= !types.is_empty() && type_of(payload, headers, &own.type_at).is_some_and(is_ignored);
     }
 
     pub fn warnings(&self) -> Vec<String> {

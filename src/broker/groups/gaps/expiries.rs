@@ -5,12 +5,12 @@ use crate::broker::groups::deadlines;
 use crate::broker::position::blocked;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter_state::{Address, Source};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
+use queen_core::defaults::Preset;
 use queen_core::names::cut;
 use queen_core::options::{Interface, QueueOptions, ReplayTo};
 use queen_core::types::TenantId;
@@ -76,7 +76,7 @@ impl Reader {
 fn readers(tables: &Tables, tenant: TenantId, name: &str) -> Option<Vec<Reader>> {
     let reader = |group, options| Reader { group, options, replays: 0, blocked_keys: 0 };
     let Some(queue) = queue::find(tables, tenant, name).ok()? else {
-        let options = compatible_release::pushed_queue_defaults(name, Interface::Sql, compatible_release::defaults());
+        let options = queue::default_options(tables, tenant, name, Interface::Sql, Preset::Recommended);
         return Some(vec![reader(None, options.ok()?.into())]);
     };
     let groups = subscription::one_per_name(tables, queue.qid);

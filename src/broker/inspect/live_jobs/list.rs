@@ -3,11 +3,9 @@
 use super::{Place, Search, StoredJob};
 use crate::broker::inspect::received::{Page, Span};
 use crate::error::Result;
-use crate::tables::database::compatible_release;
 use crate::tables::outcomes::job_value::{self, Kind};
 use crate::tables::queues::queue::Queue;
 use crate::tables::settle::{failed_attempt, wait_reason};
-use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
 use queen_core::types::{GroupNo, MessageId, Offset, PartitionId, Timestamp};
@@ -32,7 +30,7 @@ pub struct Job {
     pub arguments: Option<String>,
     /// Only while it runs.
     pub progress: Option<String>,
-    /// The last failure, or else `wait_reason` under [`Rule::WaitReasonIsError`].
+    /// The last failure, or else `wait_reason`.
     pub error: Option<String>,
     pub wait_reason: Option<String>,
     pub traceback: Option<String>,
@@ -191,9 +189,7 @@ fn describe(search: &Search<'_>, place: Place<'_>, stored: &StoredJob<'_>) -> Op
     }
     if span.state == LiveState::Retrying {
         job.wait_reason = wait_reason::of_delivery(search.tables, &span.delivery, stored.offset);
-        if Rule::WaitReasonIsError.holds_with(compatible_release::defaults()) {
-            job.error.clone_from(&job.wait_reason);
-        }
+        job.error.clone_from(&job.wait_reason);
     }
     if let Some(failure) = failed_attempt::of_delivery(search.tables, &span.delivery, stored.offset) {
         job.job_type = failure.job.or(job.job_type);

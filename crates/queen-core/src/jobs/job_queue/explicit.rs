@@ -1,10 +1,8 @@
 //! Applies the settings that a worker's program has named. They hold for all queues of that worker, so they must not harm the
 //! other readers of one. Each function returns a note if it leaves its setting out.
 
+use super::JobQueue;
 use super::setup::KEEP_SECONDS;
-use super::{JobQueue, Neighbour};
-use crate::defaults::Rule;
-use crate::options::Parallel;
 use serde_json::{Value, json};
 
 impl JobQueue<'_> {
@@ -15,14 +13,14 @@ impl JobQueue<'_> {
                 return Some(self.note_left_out(KEEP_SECONDS, &json!(seconds), reader));
             }
             // If the value were recorded, it could apply later in place of a longer default.
-            if self.setup.is_final(KEEP_SECONDS) {
+            if self.setup.is_chosen(KEEP_SECONDS) {
                 return self.note_if_overruled(KEEP_SECONDS, &json!(seconds));
             }
         }
-        self.setup.declare_explicitly(&mut self.options, KEEP_SECONDS, seconds);
+        self.setup.declare(&mut self.options, KEEP_SECONDS, seconds);
         // With retentionSeconds, turning retention on would also delete jobs that have not run.
         if seconds > 0 && self.options.retention_seconds == 0 {
-            self.setup.declare_explicitly(&mut self.options, "retentionEnabled", true);
+            self.setup.declare(&mut self.options, "retentionEnabled", true);
         }
         if seconds > 0 && !self.options.retention_enabled {
             return Some(format!(
@@ -37,7 +35,7 @@ impl JobQueue<'_> {
         let note = if let Some(host) = self.host() {
             Some(self.note_left_out("deadLetterTo", &json!(target), host))
         } else {
-            self.setup.declare_explicitly(&mut self.options, "deadLetterTo", target);
+            self.setup.declare(&mut self.options, "deadLetterTo", target);
             self.note_if_overruled("deadLetterTo", &json!(target))
         };
         // A suffix and a full name can mean the same queue.
@@ -48,12 +46,7 @@ impl JobQueue<'_> {
 
     /// Returns another group that may want to read settled messages again.
     fn reader_of_history(&self) -> Option<&str> {
-        let reads_history = |other: &&Neighbour| {
-            self.setup.follows(Rule::WorkersKeepSharedHistory)
-                || other.options.is_of_subscriber()
-                || (other.options.is_chosen("parallel") && other.options.over(&self.options).parallel != Parallel::All)
-        };
-        self.host().or_else(|| self.neighbours.iter().find(reads_history).map(|other| other.name.as_str()))
+        self.host().or_else(|| self.neighbours.first().map(|other| other.name.as_str()))
     }
 
     fn would_delete_sooner(&self, seconds: i32) -> bool {

@@ -4,7 +4,7 @@ mod explicit;
 mod settings;
 mod setup;
 
-use crate::defaults::{COPIES_SUFFIX, Rule};
+use crate::defaults::COPIES_SUFFIX;
 use crate::options::OPTION_NAMES;
 use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Serialize;
@@ -89,12 +89,12 @@ impl JobQueue<'_> {
     pub fn declare(&mut self, settings: &Settings, least_parallel: impl FnOnce() -> Parallel) -> Answer {
         let (mut notes, known_conflicts) = (Vec::new(), self.options.conflicts("{}"));
         let is_guest = self.host().is_some();
-        self.group.has_ordered_worker = settings.ordered && self.setup.follows(Rule::ChosenOptionsWin);
+        self.group.has_ordered_worker = settings.ordered;
         if is_guest || self.group.declared("maxDeliveries").is_some() || self.group.needed_deliveries.is_some() {
             self.setup.protect(&mut self.group, &self.options, settings.attempts);
         }
         if !is_guest {
-            if self.setup.awaits_worker(&self.options) {
+            if self.setup.awaits_worker() {
                 self.set_up(settings);
             }
             notes.extend(self.raise_limit(settings.attempts));
@@ -158,10 +158,6 @@ impl JobQueue<'_> {
             }
             None if self.setup.set_up_as == Some(SetUpAs::Ordered) => format!(
                 "an ordered worker has set up the queue `{name}`, so this one keeps the order too; to end it, run: {advice}"
-            ),
-            None if self.setup.is_set_up_by_limit(&self.options) && !self.setup.is_chosen("parallel") => format!(
-                "the queue `{name}` keeps the order of its jobs, and so does the worker, because maxDeliveries was set before \
-                 the first worker started; to end it, run: {advice}"
             ),
             None => format!(
                 "the queue `{name}` keeps the order of its jobs, and so does the worker; to end it, run: {advice}"

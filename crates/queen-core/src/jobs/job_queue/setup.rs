@@ -1,21 +1,17 @@
 //! Remembers who has set each option of a queue: an administrator has *chosen* it with `configure`, a worker has *declared* it,
-//! or it is a default.
-//!
-//! With [`Rule::ChosenOptionsWin`], they rank in this order, as in a group. [`older_precedence`] has the rules without it.
+//! or it is a default. They rank in this order, as in a group.
 
 mod history;
-mod older_precedence;
 mod stored;
 
-use crate::defaults::{Defaults, Rule};
+use crate::defaults::Preset;
 use crate::options::{GroupOptions, Mode, Parallel, QueueOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 /// A job that always kills its worker must end as a dead letter, but a job that was unlucky twice must not.
-const DELIVERIES_PER_ATTEMPT: i32 = 3;
-/// The same with [`Rule::DeliveriesFollowRetries`]. The 13 recommended attempts then need the queue's default limit.
+/// The 13 recommended attempts then need the queue's default limit.
 const SPARE_DELIVERIES: i32 = 7;
 
 pub(super) const KEEP_SECONDS: &str = "completedRetentionSeconds";
@@ -26,6 +22,8 @@ const RATE_PERIOD: &str = "ratePeriodSeconds";
 pub(super) enum SetUpAs {
     Parallel,
     Ordered,
+    /// Workers leave the queue as it is. Only the rows of older releases get this.
+    Unchanged,
 }
 
 /// Who has set the options of a queue. The options themselves have the values that apply.
@@ -43,43 +41,36 @@ pub struct Setup {
     /// The values of workers, also those that a choice overrules.
     #[serde(skip_serializing_if = "Map::is_empty")]
     declared: Map<String, Value>,
-    /// The defaults with which the queue was created, or `None` for the original ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub defaults: Option<Defaults>,
+    /// The preset with which the queue was created.
+    pub preset: Preset,
+    /// Whether `groupIdleSeconds` spares the holds of groups that have not come to a partition. That is so in the rows of the
+    /// defaults 0.4, until the option is set again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_unused_holds: bool,
 }
 
 impl Setup {
     /// Returns the setup of a queue whose options nobody has chosen.
-    pub fn new(defaults: Option<Defaults>) -> Self {
-        Self { defaults, ..Self::default() }
-    }
-
-    /// Returns whether the queue's defaults have this rule.
-    pub fn follows(&self, rule: Rule) -> bool {
-        rule.holds_with(self.defaults)
+    pub fn new(preset: Preset) -> Self {
+        Self { preset, ..Self::default() }
     }
 
     pub(crate) fn is_for_jobs(&self) -> bool {
-        self.set_up_as.is_some()
+        matches!(self.set_up_as, Some(SetUpAs::Parallel | SetUpAs::Ordered))
     }
 
     pub(super) fn is_chosen(&self, name: &str) -> bool {
         // A worker's period would change what a chosen limit means.
-        self.chosen.contains(name) || (name == RATE_PERIOD && self.is_final("rateLimit"))
-    }
-
-    /// Returns whether a choice holds even against a worker's explicit setting.
-    pub(super) fn is_final(&self, name: &str) -> bool {
-        self.is_chosen(name) && self.follows(Rule::ChosenOptionsWin)
+        self.chosen.contains(name) || (name == RATE_PERIOD && self.chosen.contains("rateLimit"))
     }
 
     /// Returns whether the next worker sets the queue up.
-    pub fn awaits_worker(&self, options: &QueueOptions) -> bool {
-        self.set_up_as.is_none() && !self.is_set_up_by_limit(options)
+    pub fn awaits_worker(&self) -> bool {
+        self.set_up_as.is_none()
     }
 
-    /// Records a worker's default, and applies it unless the option is chosen. The value must be valid.
-    pub(super) fn declare(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
+    /// Records a worker's value, and applies it unless the option is chosen. The value must be valid.
+    pub fn declare(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
         let value = json!(value);
         if !self.is_chosen(name) {
             options.set_checked(name, &value);
@@ -87,47 +78,25 @@ impl Setup {
         self.declared.insert(name.to_owned(), value);
     }
 
-    /// Records a worker's explicit setting, and applies it unless a choice is final. The value must be valid.
-    pub fn declare_explicitly(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
-        if !self.follows(Rule::ChosenOptionsWin) {
-            self.replace_choice(options, name, &json!(value));
-        }
-        self.declare(options, name, value);
-    }
-
     /// Raises the limit of deliveries unless it is chosen. No worker lowers it, because one with more attempts may still run.
     pub(super) fn declare_attempts(&mut self, options: &mut QueueOptions, attempts: i32) {
         let current = options.max_deliveries;
-        let limit = self.raised_limit(self.declared.get("maxDeliveries"), attempts);
+        let limit = raised_limit(self.declared.get("maxDeliveries"), attempts);
         self.declare(options, "maxDeliveries", limit);
         options.max_deliveries = options.max_deliveries.max(current);
     }
 
-    fn raised_limit(&self, earlier: Option<&Value>, attempts: i32) -> i64 {
-        earlier.and_then(Value::as_i64).unwrap_or(0).max(self.deliveries_for(attempts).into())
-    }
-
-    /// Returns the limit of deliveries for jobs with so many attempts.
-    fn deliveries_for(&self, attempts: i32) -> i32 {
-        if self.follows(Rule::DeliveriesFollowRetries) {
-            attempts.saturating_add(SPARE_DELIVERIES)
-        } else {
-            attempts.saturating_mul(DELIVERIES_PER_ATTEMPT)
-        }
-    }
-
-    /// Raises the recommended limit of deliveries so that it does not end the retries of `retryLimit`.
+    /// Raises a limit of deliveries that nobody has chosen, so that it does not end the retries of `retryLimit`. 0 is no limit.
     pub fn leave_room_for_retries(&self, options: &mut QueueOptions) {
-        if self.follows(Rule::DeliveriesFollowRetries) && !self.is_chosen("maxDeliveries") {
-            let needed = self.deliveries_for(options.retry_limit.saturating_add(1));
+        if options.max_deliveries > 0 && !self.is_chosen("maxDeliveries") {
+            let needed = deliveries_for(options.retry_limit.saturating_add(1));
             options.max_deliveries = options.max_deliveries.max(needed);
         }
     }
 
     /// Gives a worker's rate limit its own period again, once no choice overrules it.
     pub fn restore_rate_period(&self, options: &mut QueueOptions) {
-        if self.follows(Rule::ChosenOptionsWin)
-            && !self.is_chosen(RATE_PERIOD)
+        if !self.is_chosen(RATE_PERIOD)
             && let Some(period) = self.declared.get(RATE_PERIOD)
         {
             options.set_checked(RATE_PERIOD, period);
@@ -138,7 +107,7 @@ impl Setup {
     pub fn forget_short_retention(&mut self, defaults: &QueueOptions) {
         let default = i64::from(defaults.completed_retention_seconds);
         let is_short = |seconds: i64| seconds > 0 && (default == 0 || seconds < default);
-        if self.is_final(KEEP_SECONDS) && self.declared.get(KEEP_SECONDS).and_then(Value::as_i64).is_some_and(is_short)
+        if self.is_chosen(KEEP_SECONDS) && self.declared.get(KEEP_SECONDS).and_then(Value::as_i64).is_some_and(is_short)
         {
             self.declared.remove(KEEP_SECONDS);
         }
@@ -147,20 +116,17 @@ impl Setup {
     /// Returns the values that options get when an administrator resets them.
     pub fn without_choices(&self, defaults: &QueueOptions) -> QueueOptions {
         let mut options = defaults.clone();
-        if self.follows(Rule::ChosenOptionsWin) {
-            for (name, value) in &self.declared {
-                options.set_checked(name, value);
-            }
-            options.max_deliveries = options.max_deliveries.max(defaults.max_deliveries);
+        for (name, value) in &self.declared {
+            options.set_checked(name, value);
         }
+        options.max_deliveries = options.max_deliveries.max(defaults.max_deliveries);
         options
     }
 
     /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
     pub(crate) fn protect(&self, group: &mut GroupOptions, queue: &QueueOptions, attempts: i32) {
-        let limit =
-            self.raised_limit(group.declared("maxDeliveries"), attempts).max(group.needed_deliveries.unwrap_or(0));
-        group.needed_deliveries = self.follows(Rule::ChosenOptionsWin).then_some(limit);
+        let limit = raised_limit(group.declared("maxDeliveries"), attempts).max(group.needed_deliveries.unwrap_or(0));
+        group.needed_deliveries = Some(limit);
         self.protect_with_limit(group, queue, limit);
     }
 
@@ -206,11 +172,17 @@ impl Setup {
                 setup.chosen.insert(name.clone());
             }
         }
-        if !self.follows(Rule::ChosenOptionsWin) {
-            setup.let_configure_overwrite(&changes, mode);
-            setup.recognise_first_libraries(&changes, before, after);
-        }
+        setup.keeps_unused_holds &= mode == Mode::Merge && !changes.contains_key("groupIdleSeconds");
         setup.decided = setup.decided_after(self, &changes, before, after);
         setup
     }
+}
+
+/// Returns the limit of deliveries for jobs with so many attempts.
+fn deliveries_for(attempts: i32) -> i32 {
+    attempts.saturating_add(SPARE_DELIVERIES)
+}
+
+fn raised_limit(earlier: Option<&Value>, attempts: i32) -> i64 {
+    earlier.and_then(Value::as_i64).unwrap_or(0).max(deliveries_for(attempts).into())
 }

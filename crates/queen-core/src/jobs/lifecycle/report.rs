@@ -188,7 +188,7 @@ impl Report {
         (!self.is_unread, self.stage.rank(), self.result.is_some(), self.has_result(), self.progress.is_some())
     }
 
-    /// Returns the coarser word of `queen.job_state`, whose answers are frozen.
+    /// Returns the coarser word of `queen.job_state`.
     pub fn job_state(&self, traces: impl FnOnce() -> Traces) -> &'static str {
         if self.stage.is_unfinished() {
             return self.stage.as_str();

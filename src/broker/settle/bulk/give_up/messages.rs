@@ -66,8 +66,7 @@ impl<'a> Messages<'a> {
         let Some(Found { frame, .. }) = self.find(offset)? else { return Ok(None) };
         let (payload, is_unreadable) = self.opener.open(&frame.payload, frame.encrypted)?;
         let headers = frame.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
-        Ok(type_of(&payload, headers, &self.options.type_at, |name| self.types.contains(name))
-            .filter(|_| !is_unreadable))
+        Ok(type_of(&payload, headers, &self.options.type_at).filter(|_| !is_unreadable))
     }
 
     /// Returns whether the group's subscribers would pass the event because of its type.

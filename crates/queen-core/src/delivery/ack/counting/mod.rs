@@ -1,7 +1,8 @@
 //! Decides which messages of an ordered lease pay for a failure, with their retries and their deliveries.
 
 use super::{Cursor, FailurePolicy, Returned, Status};
-use crate::defaults::{Defaults, Rule};
+use crate::defaults::Preset;
+use crate::options::Backoff;
 use crate::types::Offset;
 
 /// The reason with which a library returns a message whose completion was rolled back.
@@ -44,9 +45,12 @@ impl RetryRequest<'_> {
 }
 
 impl Counting {
-    /// Returns how a database with these defaults counts.
-    pub fn of(defaults: Option<Defaults>) -> Self {
-        if Rule::OrderedPartitionsCountPerMessage.holds_with(defaults) { Self::PerMessage } else { Self::PerBatch }
+    /// Returns how a queue counts. `of_http` is the preset that the database gives to the queues which HTTP creates.
+    ///
+    /// With a backoff, a shared count would double the pause for each failure of another message.
+    pub fn of(preset: Preset, backoff: Backoff, of_http: impl FnOnce() -> Preset) -> Self {
+        let is_as_in_queen_mq = preset == Preset::QueenMq && backoff == Backoff::None && of_http() == Preset::QueenMq;
+        if is_as_in_queen_mq { Self::PerBatch } else { Self::PerMessage }
     }
 
     /// Returns the status that applies to a `retry`, which says whether it costs a delivery.

@@ -40,9 +40,12 @@ fn deliveries(reports: &[(i64, Status)], policy: FailurePolicy) -> Vec<i32> {
 }
 
 #[test]
-fn only_the_defaults_from_0_7_on_count_for_each_message() {
-    let defaults = [None, Some(Defaults::V0_6), Some(Defaults::V0_7)];
-    assert_eq!(defaults.map(Counting::of), [PerBatch, PerBatch, PerMessage]);
+fn only_queues_that_are_as_in_queen_mq_count_for_each_batch() {
+    use Preset::{QueenMq, Recommended};
+    assert_eq!(Counting::of(QueenMq, Backoff::None, || QueenMq), PerBatch);
+    assert_eq!(Counting::of(Recommended, Backoff::None, || QueenMq), PerMessage);
+    assert_eq!(Counting::of(QueenMq, Backoff::Fixed, || QueenMq), PerMessage);
+    assert_eq!(Counting::of(QueenMq, Backoff::None, || Recommended), PerMessage);
 }
 
 #[test]

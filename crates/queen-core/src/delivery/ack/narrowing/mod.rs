@@ -63,7 +63,7 @@ pub(super) enum Clue {
 }
 
 impl Narrowing {
-    /// Returns `None` if batches do not narrow: with older defaults, and for a conflating group, which gets single messages.
+    /// Returns `None` if batches do not narrow: with [`Counting::PerBatch`], and for a conflating group, which gets single messages.
     pub fn of(options: &QueueOptions, counting: Counting, is_conflating: bool) -> Option<Self> {
         (counting == Counting::PerMessage && !is_conflating).then_some(Self {
             safe_failures: if options.max_elapsed_seconds > 0 { 1 } else { options.retry_limit.max(1) },
