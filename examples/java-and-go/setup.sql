@@ -1,6 +1,5 @@
 -- Run as a superuser. The psql variables shop_password and ledger_password are the passwords of the two services.
 CREATE EXTENSION IF NOT EXISTS queen;
-SELECT FROM queen.use_defaults('0.7');
 
 CREATE TABLE payments (account text NOT NULL, cents bigint NOT NULL);
 CREATE TABLE balances (account text PRIMARY KEY, cents bigint NOT NULL);

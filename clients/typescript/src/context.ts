@@ -93,6 +93,6 @@ export interface BatchEvent {
 
 /** What the handler of batches gets. */
 export interface RunningBatch extends RunningEvent {
-  /** Describes each event that the handler has got, in the same order. It needs queen 0.5. */
+  /** Describes each event that the handler has got, in the same order. */
   readonly batch: readonly BatchEvent[];
 }

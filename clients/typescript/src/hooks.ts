@@ -53,9 +53,6 @@ export interface Sending {
 
 export const sendings = shared("sendings", () => new WeakMap<NewJob, Sending>());
 
-/** Whether a worker of this process has read `linkDelayedJobs` from its database. */
-export const delayedJobs = shared("delayed-jobs", () => ({ areLinked: false }));
-
 /** An integration keeps the statements of workers out of its traces with this. */
 export const ownStatements = shared<{ wrap?: (<T>(run: () => T) => T) | undefined }>("own-statements", () => ({}));
 

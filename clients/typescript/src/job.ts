@@ -11,8 +11,10 @@ import type { FlowOptions } from "./producer/flow.js";
 import { type JobResult, type JobState, resultOf, untilEnded } from "./producer/result.js";
 import { Retry, type RetryOptions } from "./retry.js";
 import { encode } from "./values/encode.js";
-import { type Key, type KeyParameter, keyText, type WithKey } from "./values/keys.js";
+import { type Key, keyText } from "./values/keys.js";
 import { type Schema, standardSchema, validateAtOnce } from "./values/schema.js";
+
+const DEFAULT_TIMEOUT: Duration = "1h";
 
 /** The function of a job. */
 export type JobHandler<Payload, Result = unknown> = (
@@ -33,12 +35,9 @@ export interface JobOptions {
   queue: string;
   /** It is stored with each job, so keep it while jobs with it may wait. */
   name: string;
-  /** Without it, `queen.use_defaults` decides, or else the defaults of `RetryOptions` apply. */
+  /** Default: 13 attempts in about an hour. */
   retry?: RetryOptions | undefined;
-  /**
-   * After this time, the context's `signal` aborts, and the attempt has failed. `null` means no limit. Default: an hour
-   * with `queen.use_defaults`, else no limit.
-   */
+  /** After this time, the context's `signal` aborts, and the attempt has failed. `null` means no limit. Default: an hour. */
   timeout?: Duration | null | undefined;
   /** The default for `enqueue`. */
   priority?: Priority | undefined;
@@ -88,7 +87,9 @@ export class Schedule {
   ) {}
 }
 
-type ManyOptions = Omit<EnqueueOptions, "unique" | "uniquePerJob" | "uniqueUntil" | "transactionId">;
+type ManyOptions<Input> = Omit<EnqueueOptions, "key" | "unique" | "uniquePerJob" | "uniqueUntil" | "transactionId"> & {
+  key?: Key | ((payload: Input, index: number) => Key) | undefined;
+};
 
 /** A job type. `enqueue` takes an `Input`, and the function gets the `Output` that the schema makes of it. */
 export class Job<Input, Output = Input, Result = unknown> {
@@ -115,7 +116,7 @@ export class Job<Input, Output = Input, Result = unknown> {
     this.queue = text("queue", options.queue);
     this.name = text("name", options.name);
     this.retry = new Retry(options.retry ?? {});
-    this.timeoutSeconds = optional("timeout", options.timeout ?? undefined, seconds);
+    this.timeoutSeconds = options.timeout === null ? undefined : seconds("timeout", options.timeout ?? DEFAULT_TIMEOUT);
     if (this.timeoutSeconds === 0) throw new TypeError("`timeout` must be more than 0, or null for no limit");
     this.priority = optional("priority", options.priority, priority) ?? "normal";
     this.rate = readRate(options.rate);
@@ -131,11 +132,7 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /** Enqueues a job, and returns its id. In a transaction, the job exists only if that commits. */
-  async enqueue<K = Key>(
-    database: Database,
-    payload: Input,
-    options: WithKey<EnqueueOptions, KeyParameter<K>> = {},
-  ): Promise<string> {
+  async enqueue(database: Database, payload: Input, options: EnqueueOptions = {}): Promise<string> {
     return (await submit(this, database, [payload], options, push))[0] as string;
   }
 
@@ -143,19 +140,15 @@ export class Job<Input, Output = Input, Result = unknown> {
    * Enqueues a job for each payload with one statement, and returns their ids in the same order. A function as `key`
    * gives each job its own.
    */
-  async enqueueMany(
-    database: Database,
-    payloads: readonly Input[],
-    options: WithKey<ManyOptions, Key | ((payload: Input, index: number) => Key)> = {},
-  ): Promise<string[]> {
+  async enqueueMany(database: Database, payloads: readonly Input[], options: ManyOptions<Input> = {}): Promise<string[]> {
     if (!Array.isArray(payloads)) throw new TypeError("`enqueueMany` needs an array of payloads");
-    const { unique, uniquePerJob, transactionId }: WithKey<EnqueueOptions, unknown> = options ?? {};
+    const { unique, uniquePerJob, transactionId }: Omit<EnqueueOptions, "key"> = options ?? {};
     if (unique !== undefined || uniquePerJob !== undefined || transactionId !== undefined) {
       throw new TypeError(
         "with `unique`, `uniquePerJob` or `transactionId`, only one of the jobs would be stored; use `enqueue`",
       );
     }
-    if (typeof options?.key !== "function") return submit(this, database, payloads, options as ManyOptions, push);
+    if (typeof options?.key !== "function") return submit(this, database, payloads, options as EnqueueOptions, push);
     const { key: keyOf, ...rest } = options;
     const keys = payloads.map((payload, index) => keyText("key", keyOf(payload, index)));
     const ownKeys = keys.map((key) => partitionOf(this, { key, priority: rest.priority }));
@@ -196,11 +189,7 @@ export class Job<Input, Output = Input, Result = unknown> {
    * Opens a flow with this job as its last one, and returns the id of both. The job is enqueued once, when `sealFlow` has
    * been called and all members have ended.
    */
-  async openFlow<K = Key>(
-    database: Database,
-    payload: Input,
-    options: WithKey<FlowOptions, KeyParameter<K>> = {},
-  ): Promise<string> {
+  async openFlow(database: Database, payload: Input, options: FlowOptions = {}): Promise<string> {
     knownOptions("openFlow", options, [
       "name",
       "group",
@@ -227,11 +216,7 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /** Returns a schedule for a worker's `cron`. `expression` is like `"30 2 * * * Europe/Berlin"` or `"@daily"` (UTC). */
-  cron<K = Key>(
-    expression: string,
-    payload: Input,
-    options: WithKey<CronOptions, KeyParameter<K>> = {},
-  ): Schedule {
+  cron(expression: string, payload: Input, options: CronOptions = {}): Schedule {
     knownOptions("cron", options, ["name", "key", "priority", "headers", "skipIfUnfinished"]);
     const { name = this.name, skipIfUnfinished = false, ...rest } = options;
     const { partition, headers: own } = pushArguments(this, rest);
@@ -258,12 +243,11 @@ async function submit<Sent extends string | string[]>(
   job: AnyJob,
   database: Database,
   payloads: readonly unknown[],
-  given: WithKey<EnqueueOptions>,
+  options: EnqueueOptions,
   send: (store: Store, batch: Batch) => Promise<Sent>,
 ): Promise<Sent> {
   const store = storeOf(database);
-  const named = pushArguments(job, given);
-  const options = given.key === undefined ? (given as EnqueueOptions) : { ...given, key: named.partition };
+  const named = pushArguments(job, options);
   const texts = [...payloads].map(encodePayload);
   if (job.schema) {
     for (const json of texts) {

@@ -14,24 +14,21 @@ import {
   trace,
 } from "@opentelemetry/api";
 import type { RunningBatch } from "./context.js";
-import type { AttemptContext, EndedAttempt, NewJob } from "./hooks.js";
-import { afterAttempt, aroundAttempt, beforeEnqueue, delayedJobs, integrate, ownStatements, sendings } from "./hooks.js";
+import type { AttemptContext, EndedAttempt, NewJob, Sending } from "./hooks.js";
+import { afterAttempt, aroundAttempt, beforeEnqueue, integrate, ownStatements, sendings } from "./hooks.js";
 
 /** Later versions may have more fields. */
 const TRACEPARENT = /^(?!ff|00.{53}-)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(?:-|$)/;
 
 const NEW_TRACE_HEADER = "x-new-trace";
-/** The value of that header with which a producer leaves the choice to the worker, which knows its database's defaults. */
-const BY_DEFAULTS = "by-defaults";
+/** The values of that header that ask for a new trace. Stored jobs of the libraries up to 0.8.0 have the second. */
+const NEW_TRACE_VALUES: readonly unknown[] = [true, "by-defaults"];
 
 /** The key of the SDK's `suppressTracing`. */
 const SUPPRESS_TRACING = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
 
 export interface OpenTelemetryOptions {
-  /**
-   * A job that this process enqueues for later begins a new trace, which links to its producer. By default, it does if
-   * the database has `queen.use_defaults`.
-   */
+  /** A job that this process enqueues for later begins a new trace, which links to its producer. Default: true. */
   linkDelayedJobs?: boolean | undefined;
 }
 
@@ -65,23 +62,17 @@ function attributesOf(operation: string, { queue, name }: NewJob | AttemptContex
   };
 }
 
-function recordCreation(job: NewJob, { linkDelayedJobs }: OpenTelemetryOptions): void {
+function recordCreation(job: NewJob, { linkDelayedJobs = true }: OpenTelemetryOptions): void {
   const options = { kind: SpanKind.PRODUCER, attributes: attributesOf("create", job) };
   const span = tracer().startSpan(`create ${job.queue}`, options);
-  const sending = sendings.get(job);
-  // An older copy of this package tells nothing.
-  if (!sending) span.end();
-  else {
-    sending.onEnd = (id, error) => {
-      if (id) span.setAttribute("messaging.message.id", id);
-      else fail(span, error);
-      span.end();
-    };
-  }
+  const sending = sendings.get(job) as Sending;
+  sending.onEnd = (id, error) => {
+    if (id) span.setAttribute("messaging.message.id", id);
+    else fail(span, error);
+    span.end();
+  };
   addContext(job, span.spanContext());
-  if (!sending?.isDelayed) return;
-  if (linkDelayedJobs) job.headers[NEW_TRACE_HEADER] ??= true;
-  else if (linkDelayedJobs === undefined && job.headers.traceparent) job.headers[NEW_TRACE_HEADER] ??= BY_DEFAULTS;
+  if (sending.isDelayed && linkDelayedJobs && job.headers.traceparent) job.headers[NEW_TRACE_HEADER] ??= true;
 }
 
 function addContext(job: NewJob, created: SpanContext): void {
@@ -103,8 +94,7 @@ function producerOf({ traceparent, tracestate }: AttemptContext["headers"]): Spa
 function startAttempt(context: AttemptContext): Span {
   const { batch }: Partial<RunningBatch> = context;
   const producers = (batch ?? [context]).flatMap(({ headers }) => producerOf(headers) ?? []);
-  const wish = context.headers[NEW_TRACE_HEADER];
-  const isNew = wish === true || (wish === BY_DEFAULTS && delayedJobs.areLinked);
+  const isNew = NEW_TRACE_VALUES.includes(context.headers[NEW_TRACE_HEADER]);
   // A batch belongs to no single trace.
   const parent = context.attempt === 1 && context.deferrals === 0 && !isNew && !batch ? producers[0] : undefined;
   const attributes = {

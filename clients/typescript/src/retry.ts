@@ -1,11 +1,11 @@
 import { count, type Duration, knownOptions, seconds } from "./common/input.js";
 
-/**
- * The default pauses are 1, 2, 4, 8 seconds and so on, at most 5 minutes or `firstPause`, whichever is longer.
- * With `queen.use_defaults('0.7')`, the defaults of `attempts` and `maxPause` are those of the database: 13 and an hour.
- */
+const DEFAULT_ATTEMPTS = 13;
+const DEFAULT_MAX_PAUSE_SECONDS = 3600;
+
+/** The default pauses are 1, 2, 4, 8 seconds and so on, at most an hour or `firstPause`, whichever is longer. */
 export interface RetryOptions {
-  /** Including the first one. Default: 5. */
+  /** Including the first one. Default: 13, whose pauses add up to about an hour. */
   attempts?: number | undefined;
   firstPause?: Duration | undefined;
   /** Each pause is so many times as long as the one before. */
@@ -22,14 +22,14 @@ export class Retry {
 
   constructor(options: RetryOptions) {
     knownOptions("`retry`", options, ["attempts", "firstPause", "factor", "maxPause", "jitter"], "{ attempts: 10 }");
-    const { attempts = 5, firstPause = "1s", factor = 2, maxPause, jitter = 0.2 } = options;
+    const { attempts = DEFAULT_ATTEMPTS, firstPause = "1s", factor = 2, maxPause, jitter = 0.2 } = options;
     if (!(Number.isFinite(factor) && factor >= 1)) throw new TypeError("`retry.factor` must be a number from 1");
     if (!(Number.isFinite(jitter) && jitter >= 0 && jitter <= 1)) {
       throw new TypeError("`retry.jitter` must be a number from 0 to 1");
     }
     this.attempts = count("retry.attempts", attempts);
     const first = seconds("retry.firstPause", firstPause);
-    const most = maxPause === undefined ? Math.max(300, first) : seconds("retry.maxPause", maxPause);
+    const most = maxPause === undefined ? Math.max(DEFAULT_MAX_PAUSE_SECONDS, first) : seconds("retry.maxPause", maxPause);
     this.pauses = { first, factor, most, jitter };
   }
 

@@ -7,10 +7,12 @@ import { savepointsOf } from "./drivers/transactions.js";
 import type { Subscriber } from "./events/subscriber.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
 import { runWithoutBroker } from "./once/handler.js";
-import { type EnqueueOptions, recorders, type Store } from "./producer/enqueue.js";
+import { recorders, type Store } from "./producer/enqueue.js";
 import { type FlowCounts, type JobResult, resultOf } from "./producer/result.js";
-import { type CapturedEvent, type Entry, isPending, Recorder } from "./testing/recorder.js";
-import { DEFAULT_PARTITION, type Key, type KeyParameter } from "./values/keys.js";
+import { type CapturedEvent, type Entry, isPending, type RecordedOptions, Recorder } from "./testing/recorder.js";
+import { readerWithoutWorker } from "./values/decode.js";
+import { encode } from "./values/encode.js";
+import { DEFAULT_PARTITION, type Key } from "./values/keys.js";
 import { returnedOf } from "./values/returned.js";
 import { validate } from "./values/schema.js";
 import { Attempt, Control } from "./worker/attempt-context.js";
@@ -24,7 +26,7 @@ export interface Captured<Input = unknown> {
   readonly name: string;
   readonly payload: Input;
   /** Its `headers` include those of the hooks. */
-  readonly options: EnqueueOptions;
+  readonly options: RecordedOptions;
 }
 
 export interface CapturedJobs {
@@ -133,10 +135,10 @@ export async function runJob<Input, Output, Result = unknown>(
 }
 
 /** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is ignored. */
-export async function deliver<K = Key>(
+export async function deliver(
   subscriber: Subscriber,
   event: object,
-  options: CallOptions & { key?: KeyParameter<K> } = {},
+  options: CallOptions & { key?: Key } = {},
 ): Promise<boolean> {
   knownOptions("deliver", options, ["key", "headers", "transaction"]);
   const { jobs, declared } = subscriber;
@@ -190,8 +192,10 @@ async function call(
 ): Promise<unknown> {
   if (!job.handler) throw new TypeError(`the job \`${job.name}\` has no function; pass the result of its \`handle\``);
   const json = encodePayload(given.payload);
-  const stored = JSON.parse(json);
-  const envelope = { name: job.name, ...given, payload: JSON.parse(json), deferrals: 0, enqueuedAtMs: Date.now() };
+  const stored = readerWithoutWorker.parse(json, "payload");
+  const headers = readerWithoutWorker.parse(encode("headers", given.headers), "headers") as Envelope["headers"];
+  const read = { payload: JSON.parse(json), headers, batch: given.batch?.map((event) => ({ ...event, headers })) };
+  const envelope = { name: job.name, ...given, ...read, deferrals: 0, enqueuedAtMs: Date.now() };
   const context = new Attempt(envelope, job.queue, job.retry.attempts, control);
   return job.handler(job.schema ? await validate(job.name, job.schema, stored) : stored, context);
 }

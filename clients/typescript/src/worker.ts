@@ -3,14 +3,13 @@
 import { knownOptions } from "./common/input.js";
 import { aborted, within } from "./common/waiting.js";
 import { warnOfDuplicateSubscribers } from "./events/duplicate-subscribers.js";
-import { delayedJobs } from "./hooks.js";
 import { Connection } from "./worker/connection/connection.js";
 import { Servers } from "./worker/connection/servers.js";
 import { newWorkerName, sendHeartbeats } from "./worker/heartbeat.js";
 import { MainLoop } from "./worker/main-loop.js";
 import { prepareProbe } from "./worker/probe.js";
 import { SchedulesAndRates } from "./worker/schedules-and-rates.js";
-import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./worker/settings.js";
+import { type ConnectionOptions, readSettings, type Settings, type WorkerOptions } from "./worker/settings.js";
 import { declareAtStart, declareOnce } from "./worker/setup.js";
 import { untilSignal } from "./worker/signals.js";
 
@@ -53,12 +52,12 @@ export class Worker {
     const servers = new Servers(database, this.#settings.logger);
     servers.warnOfIgnoredOptions();
     const connection = new Connection(servers, this.#settings.lease);
-    await declareOnce(connection, { ...this.#settings }).finally(() => connection.close());
+    await declareOnce(connection, this.#settings).finally(() => connection.close());
   }
 
   /** Returns the number of functions that still run after the stop. */
   async #serve(servers: Servers, signal: AbortSignal): Promise<number> {
-    const settings = { ...this.#settings };
+    const settings = this.#settings;
     const { queues, group, concurrency, jobs, logger } = settings;
     const names = [...jobs.keys()].join(", ");
     logger.info(
@@ -71,7 +70,7 @@ export class Worker {
     const stop = new AbortController();
     const onSignal = () => stop.abort();
     void aborted(stop.signal).then(() => {
-      logger.info(`the worker stops, and waits up to ${graceOf(settings)} s for ${loop?.slots.running.size ?? 0} jobs`);
+      logger.info(`the worker stops, and waits up to ${settings.grace} s for ${loop?.slots.running.size ?? 0} jobs`);
     });
     if (signal.aborted) onSignal();
     signal.addEventListener("abort", onSignal);
@@ -88,8 +87,6 @@ export class Worker {
       const declared = await Promise.race([starting, givingUp]);
       // A worker that is stopped by now may have declared a schedule, which its last report frees.
       if (declared) {
-        logger.info(`the worker uses ${settings.defaults.description}`);
-        if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
         loop = new MainLoop(settings, declared, servers, name, stop, probe);
         const ending = new AbortController();
         const reports = sendHeartbeats(connection, settings, name, loop, ending.signal);

@@ -42,7 +42,6 @@ for (const common of JSON.parse(readFileSync(FILE, "utf8"))) {
       isBatch: has("batch"),
       attempt,
       retry,
-      defaults: { timeoutsHoldKeys: has("timeoutsHoldKeys"), undoneCompletionFails: has("undoneCompletionFails") },
     });
     const holds = [end.holdsKey && "key", end.holdsSlot && "slot"].filter(Boolean);
     assert.deepEqual([describe(end), end.hooks, holds], [row.ack, row.hooks, row.holds]);

@@ -1,26 +1,10 @@
-// Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
+// Workers and subscribers have safe values for what their program has not chosen.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, JobError, job, publish, Subscriber } from "queen-jobs";
-import { z } from "zod";
-import {
-  column,
-  newQueue,
-  ORIGINAL,
-  pinDefaults,
-  pool,
-  settled,
-  subscribeUntil,
-  url,
-  useDefaults,
-  withLogin,
-  withWorker,
-} from "./support.js";
-
-const OLD_QUEUE = newQueue();
-
+import { runJob } from "queen-jobs/testing";
+import { column, newQueue, pool, settled, subscribeUntil, url, withLogin, withWorker } from "./support.js";
 
 /** Returns a function that always fails, and notes its last attempt. */
 function failing(attempts: Record<string, number>) {
@@ -30,39 +14,30 @@ function failing(attempts: Record<string, number>) {
   };
 }
 
-test("only jobs without retries get those of the database, if the login may read them", async (t) => {
-  await pinDefaults(t, ORIGINAL, "A queue keeps the defaults with which it was created");
-  await pool.query("SELECT queen.configure($1)", [OLD_QUEUE]);
-  await useDefaults();
-  const attempts = {};
-  const jobs = [
-    job({ queue: OLD_QUEUE, name: "plain" }, failing(attempts)),
-    job({ queue: OLD_QUEUE, name: "own", retry: { attempts: 5 } }, failing(attempts)),
-  ];
-  const check = async (login: string, plain: number) => {
+test("a job has 13 attempts unless its retry names others, with any login and in a queue of Queen MQ", async () => {
+  const queue = newQueue();
+  await pool.query("SELECT queen.configure_json($1, '{}')", [queue]);
+  const check = async (login: string) => {
+    const attempts = {};
+    const jobs = [
+      job({ queue, name: "plain" }, failing(attempts)),
+      job({ queue, name: "omitted", retry: { maxPause: "10m" } }, failing(attempts)),
+      job({ queue, name: "given", retry: { attempts: 5 } }, failing(attempts)),
+    ];
     for (const one of jobs) await one.enqueue(pool, {});
-    await withWorker({ jobs }, () => settled(OLD_QUEUE), login);
-    assert.deepEqual(attempts, { plain, own: 5 });
+    assert.match(await withWorker({ jobs }, () => settled(queue), login), /waits up to 25 s/);
+    assert.deepEqual(attempts, { plain: 13, omitted: 13, given: 5 });
   };
-  await check(url, 13);
-  assert.deepEqual(await column("SELECT queen.configure($1) -> 'maxDeliveries' >= '20'", OLD_QUEUE), [true]);
-  await withLogin(["queen_consumer"], async (login) => {
-    await check(login, 13);
-    await pool.query("REVOKE ALL ON FUNCTION queen.defaults FROM queen_consumer");
-    await check(login, 5);
-  });
+  await check(url);
+  assert.deepEqual(await column("SELECT queen.configure($1) -> 'maxDeliveries' >= '20'", queue), [true]);
+  await withLogin(["queen_consumer"], check);
 });
 
-test("with the original defaults, a job has 5 attempts, a misfit does not wait, and a stop waits 30 s", async (t) => {
-  await pinDefaults(t, ORIGINAL, "Without `use_defaults`");
-  const attempts = {};
-  const task = job({ queue: newQueue(), name: "task", schema: z.number() }, failing(attempts));
-  await job<unknown>({ queue: task.queue, name: "task" }).enqueueMany(pool, [1, "no number"]);
-  assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /waits up to 30 s/);
-  assert.deepEqual(attempts, { task: 5 });
+test("a test without a worker has the same number of attempts", async () => {
+  assert.equal(await runJob(job({ queue: "q", name: "task" }, (_, { maxAttempts }) => maxAttempts), undefined), 13);
 });
 
-test("only handlers without retries get those of the database", async () => {
+test("a handler has 13 attempts unless its retry names others", async () => {
   const [queue, attempts, quiet] = [newQueue(), {}, () => {}];
   for (const type of ["plain", "own"]) await publish(pool, queue, { type });
   await new Subscriber({ queue, group: "g", untilEmpty: true, logger: { info: quiet, warn: quiet, error: quiet } })
@@ -72,22 +47,7 @@ test("only handlers without retries get those of the database", async () => {
   assert.deepEqual(attempts, { plain: 13, own: 5 });
 });
 
-test("with the defaults 0.6, a retry inherits the members that it omits", async (t) => {
-  for (const [version, omitted] of Object.entries({ "0.5": 5, "0.6": 13 })) {
-    await pinDefaults(t, version, "`retriesInherit`");
-    const queue = newQueue();
-    const attempts = {};
-    const jobs = [
-      job({ queue, name: "omitted", retry: { maxPause: "10m" } }, failing(attempts)),
-      job({ queue, name: "given", retry: { attempts: 5 } }, failing(attempts)),
-    ];
-    for (const one of jobs) await one.enqueue(pool, {});
-    await withWorker({ jobs }, () => settled(queue));
-    assert.deepEqual(attempts, { omitted, given: 5 });
-  }
-});
-
-test("a dead letter shows the retries of its job, with the inherited longest pause", async () => {
+test("a dead letter shows the retries of its job, with the default longest pause", async () => {
   const usual = { retryLimit: 0, retryBackoff: "exponential", retryDelay: 1000, retryJitter: 0.2 };
   for (const [retry, expected] of [
     [{}, { retryMaxDelay: 3_600_000 }],
@@ -102,47 +62,34 @@ test("a dead letter shows the retries of its job, with the inherited longest pau
   }
 });
 
-test("the time limit of the database applies unless the job has its own, or null", async () => {
-  await pool.query(`ALTER FUNCTION queen.defaults RENAME TO real_defaults;
-    CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0.001')`);
-  const queue = newQueue();
-  const slow = async () => {
-    for (let n = 0; n < 10; n++) await sleep(5);
-  };
-  const jobs = ([undefined, null, "1h"] as const).map((timeout) =>
-    job({ queue, name: `${timeout}`, timeout, retry: { attempts: 1 } }, slow),
-  );
-  for (const one of jobs) await one.enqueue(pool, undefined);
-  await withWorker({ jobs }, () => settled(queue));
-  assert.deepEqual(await column("SELECT payload ->> 'job_type' FROM queen.dlq($1)", queue), ["undefined"]);
+test("an attempt may take an hour, unless the job has its own timeout, or null", () => {
+  const limits = ([undefined, null, "2s"] as const).map((timeout) => job({ queue: "q", name: "task", timeout }).timeoutSeconds);
+  assert.deepEqual(limits, [3600, undefined, 2]);
 });
 
-for (const [version, expected] of Object.entries({ "0.5": [1, 2, 1], "0.6": [1, 1, 2] })) {
-  test(`with the defaults ${version}, a handler that ignores its timeout writes ${expected.join(", ")}`, async (t) => {
-    await pinDefaults(t, version, "`timeoutsHoldKeys`");
-    const queue = newQueue();
-    const prices: number[] = [];
-    let leased: unknown;
-    // The first attempt goes on until it is overtaken, or the worker reports its only slot as stuck.
-    let wake = () => {};
-    const woken = new Promise<void>((resolve) => {
-      wake = resolve;
-    });
-    const logger = { info() {}, warn() {}, error: (line: string) => void (/places are stuck/.test(line) && wake()) };
-    const subscriber = new Subscriber({ queue, group: "g", concurrency: 1, logger });
-    subscriber.on({ type: "priced", timeout: "0.05s", retry: { firstPause: "0s" } }, async (event, { attempt }) => {
-      const { price } = event as { price: number };
-      if (price === 1 && attempt === 1) {
-        await woken;
-        // Another process must not get the key either.
-        leased = await column("SELECT processing::int FROM queen.queues WHERE queue = $1", queue);
-      }
-      prices.push(price);
-      if (price === 2) wake();
-    });
-    for (const price of [1, 2]) await publish(pool, queue, { type: "priced", price }, { key: "tea" });
-    await subscribeUntil(subscriber, () => prices.length === 3);
-    assert.deepEqual(prices, expected);
-    if (version === "0.6") assert.deepEqual(leased, [1]);
+test("an ordered key waits for a handler that ignores its timeout", async () => {
+  const queue = newQueue();
+  const prices: number[] = [];
+  let leased: unknown;
+  // The first attempt goes on until it is overtaken, or the worker reports its only slot as stuck.
+  let wake = () => {};
+  const woken = new Promise<void>((resolve) => {
+    wake = resolve;
   });
-}
+  const logger = { info() {}, warn() {}, error: (line: string) => void (/places are stuck/.test(line) && wake()) };
+  const subscriber = new Subscriber({ queue, group: "g", concurrency: 1, logger });
+  subscriber.on({ type: "priced", timeout: "0.05s", retry: { firstPause: "0s" } }, async (event, { attempt }) => {
+    const { price } = event as { price: number };
+    if (price === 1 && attempt === 1) {
+      await woken;
+      // Another process must not get the key either.
+      leased = await column("SELECT processing::int FROM queen.queues WHERE queue = $1", queue);
+    }
+    prices.push(price);
+    if (price === 2) wake();
+  });
+  for (const price of [1, 2]) await publish(pool, queue, { type: "priced", price }, { key: "tea" });
+  await subscribeUntil(subscriber, () => prices.length === 3);
+  assert.deepEqual(prices, [1, 1, 2]);
+  assert.deepEqual(leased, [1]);
+});

@@ -7,7 +7,7 @@ import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { job } from "queen-jobs";
 import { env, folder, installWithDependencies, run } from "./project.js";
-import { column, ORIGINAL, PACKAGE, pinDefaults, pool, RECOMMENDED, until } from "./support.js";
+import { column, PACKAGE, pool, until } from "./support.js";
 
 const APPLICATION = "example";
 
@@ -83,10 +83,8 @@ before(() => {
   run("npm", "run", "build");
 });
 
-test("the example signs a customer up once, and its worker welcomes her and survives a restart", async (t) => {
-  await pinDefaults(t, ORIGINAL, "neither `CREATE EXTENSION` nor an update makes the call");
+test("the example signs a customer up once, and its worker welcomes her and survives a restart", async () => {
   run("npm", "run", "migrate");
-  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), [RECOMMENDED]);
   run("npm", "run", "sign-up", "ada@example.com");
   assert.throws(() => run("npm", "run", "sign-up", "ada@example.com"), /duplicate key/);
   await withProgram("worker", async ({ prints, signal }) => {

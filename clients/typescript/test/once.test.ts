@@ -17,12 +17,12 @@ import {
   column,
   inTransaction,
   newQueue,
-  pinDefaults,
   pool,
   settled,
   subscribeUntil,
   until,
   url,
+  withLogin,
   withWorker,
 } from "./support.js";
 
@@ -289,20 +289,34 @@ test("a replay keeps the idempotency key and the scheduled time, but a job that 
   });
 });
 
-test("without the functions of queen 0.5, once says what it needs, and a replay is known by its header", async (t) => {
-  for (const name of ["begin_once", "original_message"]) {
-    await pool.query(`ALTER FUNCTION queen.${name} RENAME TO hidden_${name}`);
-    t.after(() => pool.query(`ALTER FUNCTION queen.hidden_${name} RENAME TO ${name}`));
-  }
+test("once says what it needs if its database lacks queen's functions", async (t) => {
+  await pool.query("ALTER FUNCTION queen.begin_once RENAME TO hidden");
+  t.after(() => pool.query("ALTER FUNCTION queen.hidden RENAME TO begin_once"));
+  const task = job(options(1), once(pool, () => {}));
+  await task.enqueue(pool);
+  assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /`once` needs connections to the database of the queue/);
+});
+
+test("a login that may not ask for a job's first message knows a replay by its header", async (t) => {
+  await pool.query("REVOKE ALL ON FUNCTION queen.original_message FROM queen_consumer");
+  t.after(() => pool.query("GRANT EXECUTE ON FUNCTION queen.original_message TO queen_consumer"));
   const keys: string[] = [];
-  const task = job(options(1), (_, context) => {
-    keys.push(context.idempotencyKey);
-    return once(pool, () => {})(undefined, context);
-  });
+  const task = job(options(1), (_, { idempotencyKey }) => void keys.push(idempotencyKey));
   const id = await task.enqueue(pool);
   await task.enqueue(pool, undefined, { transactionId: "dlq:1", headers: { "x-causation-id": id } });
-  assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /`once` needs queen 0.5 or later/);
+  await withLogin(["queen_consumer"], (login) => withWorker({ jobs: [task] }, () => settled(task.queue), login));
   assert.deepEqual(keys, [id, id]);
+});
+
+test("if the function that names a job's first message is missing, the worker says so and does not guess", async (t) => {
+  await pool.query("ALTER FUNCTION queen.original_message RENAME TO hidden");
+  t.after(() => pool.query("ALTER FUNCTION queen.hidden RENAME TO original_message"));
+  let runs = 0;
+  const task = job(options(1), () => void runs++);
+  await task.enqueue(pool, undefined, { transactionId: "dlq:1" });
+  const warning = /cannot tell which jobs are replays.*ALTER EXTENSION queen UPDATE/;
+  await withWorker({ jobs: [task] }, (lines) => until("the warning", () => lines.some((line) => warning.test(line))));
+  assert.equal(runs, 0);
 });
 
 test("firstTime warns outside a transaction, and if it is false in a retry", async () => {
@@ -320,17 +334,14 @@ test("firstTime warns outside a transaction, and if it is false in a retry", asy
   }
 });
 
-for (const [version, expected] of Object.entries({ "0.4": ["retry", "retry", "done"], "0.5": ["retry", "dead"] })) {
-  test(`with the defaults ${version}, two undone completions give ${expected.join(", ")}`, async (t) => {
-    await pinDefaults(t, version, "`undoneCompletionFails`");
-    let runs = 0;
-    const task = job(options(), (_, { complete }) => inTransaction(++runs < 3 ? "ROLLBACK" : "COMMIT", complete));
-    const healthy = job({ ...options(1), name: "healthy" }, (_, { complete }) => inTransaction("COMMIT", complete));
-    const outcomes = [outcomesOf(t, task.queue), outcomesOf(t, healthy.queue)];
-    await task.enqueue(pool);
-    await healthy.enqueueMany(pool, [undefined, undefined]);
-    const log = await withWorker({ jobs: [task, healthy] }, () => Promise.all([task.queue, healthy.queue].map(settled)));
-    assert.match(log, /in 1\.0 s.*did not commit/);
-    assert.deepEqual([outcomes, await deadCodes(healthy.queue)], [[expected, ["done", "done"]], []]);
-  });
-}
+test("an undone completion uses an attempt, so the second one is a dead letter", async (t) => {
+  let runs = 0;
+  const task = job(options(), (_, { complete }) => inTransaction(++runs < 3 ? "ROLLBACK" : "COMMIT", complete));
+  const healthy = job({ ...options(1), name: "healthy" }, (_, { complete }) => inTransaction("COMMIT", complete));
+  const outcomes = [outcomesOf(t, task.queue), outcomesOf(t, healthy.queue)];
+  await task.enqueue(pool);
+  await healthy.enqueueMany(pool, [undefined, undefined]);
+  const log = await withWorker({ jobs: [task, healthy] }, () => Promise.all([task.queue, healthy.queue].map(settled)));
+  assert.match(log, /in 1\.0 s.*did not commit/);
+  assert.deepEqual([outcomes, await deadCodes(healthy.queue)], [[["retry", "dead"], ["done", "done"]], []]);
+});

@@ -4,6 +4,7 @@ import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Deferred, job, publish, Subscriber } from "queen-jobs";
 import { enableOpenTelemetry } from "queen-jobs/opentelemetry";
+import { capture } from "queen-jobs/testing";
 import { column, newQueue, pool, settled, subscribeUntil, withWorker } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
@@ -116,4 +117,14 @@ test("once it is turned off, a job has no span and no header", async () => {
     [await column("SELECT headers FROM queen.pop($1)", task.queue), exporter.getFinishedSpans()],
     [[null], []],
   );
+});
+
+test("a job for later asks for a new trace, unless `linkDelayedJobs` is false", async () => {
+  for (const linkDelayedJobs of [undefined, false]) {
+    const turnOff = enableOpenTelemetry({ linkDelayedJobs });
+    const task = job({ queue: newQueue(), name: "task" });
+    const jobs = await capture(() => task.enqueue(pool, undefined, { delay: "1h" }));
+    turnOff();
+    assert.equal(jobs.of(task)[0]?.options.headers?.["x-new-trace"], linkDelayedJobs === false ? undefined : true);
+  }
 });

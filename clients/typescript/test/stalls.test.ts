@@ -11,8 +11,7 @@ import { countLosses, SUSPECT_LOSSES, timeAlone } from "../dist/worker/suspects.
 const vectors = (name: string) =>
   JSON.parse(readFileSync(new URL(`../../../crates/queen-jobs/vectors/${name}.json`, import.meta.url), "utf8"));
 
-const describe = ({ kind, reason, failsProbe }: Stall) =>
-  [kind, reason.includes("use_defaults") && "spare", failsProbe && "probe"].filter(Boolean).join(" ");
+const describe = ({ kind, failsProbe }: Stall) => (failsProbe ? `${kind} probe` : kind);
 
 for (const { title, pool, facts = [], login_refused_for: seconds, stall, typescript: expected = stall } of vectors("stalls")) {
   test(`${title}: ${expected ?? "no alarm"}`, () => {
@@ -30,22 +29,21 @@ for (const { title, pool, facts = [], login_refused_for: seconds, stall, typescr
       refusedLogin: seconds && { error: "no", seconds },
       runningJobs: Number(facts.includes("runs_jobs")),
       answerAge: facts.includes("outage") ? 60 : 1,
-      defaults: { stallsFailProbe: !facts.includes("older_defaults") },
     });
     assert.equal(stalls.map(describe).join() || null, expected);
   });
 }
 
-const hold = (pool: Pool) => pool.move(pool.borrow(0, {}), "live");
+const hold = (pool: Pool) => pool.move(pool.borrow(0), "live");
 
 test("handlers may take turns with the spare connection", (t) => {
   let time = 0;
   t.mock.method(performance, "now", () => time);
-  for (const [size, waiting, expected] of [[3, 1, false], [3, 2, true], [2, 1, false], [2, 2, true]] as const) {
+  for (const [size, waiting, expected] of [[3, 1, false], [3, 2, true], [4, 1, false], [4, 2, true]] as const) {
     const pool = new Pool({ identity: {}, size: () => size, waiting: () => waiting });
     hold(pool);
     hold(pool);
-    assert.deepEqual([factsOf(pool).limit, factsOf(pool, true).limit], [size, size - 1]);
+    assert.equal(factsOf(pool).limit, size - 1);
     time += 9000;
     assert.equal(factsOf(pool).doOthersWait, false, "a brief lookup");
     time += 1000;
@@ -84,22 +82,4 @@ test("a suspect runs alone for longer after each loss", () => {
     const losses = countLosses(deliveries, failures);
     assert.equal(losses >= SUSPECT_LOSSES ? timeAlone(losses, timeout ?? undefined) : null, alone, title);
   }
-});
-
-// With a record each, two versions in one process would together take the spare connection.
-test("the record of a pool has the name and the shape that a copy of 0.6.0 uses", (t) => {
-  t.mock.method(performance, "now", () => 0);
-  const pool = Reflect.get(globalThis, Symbol.for("queen-jobs.once-pools")).hidden;
-  hold(pool);
-  pool.noteFailure("refused");
-  assert.deepEqual(pool.sample(), {
-    size: undefined,
-    live: 1,
-    ended: 0,
-    unchangedFor: 0,
-    jobsWaitFor: 0,
-    othersWaitFor: undefined,
-    hasHandlerTimedOut: false,
-    failure: { at: 0, error: "refused" },
-  });
 });

@@ -28,7 +28,6 @@ const settings: {
   health_file?: string;
   timeout?: number;
   trace?: boolean;
-  link?: boolean;
   sentry?: boolean;
   enqueue?: string[];
   enqueue_for_later?: string;
@@ -56,7 +55,7 @@ if (settings.trace) {
   new NodeTracerProvider({
     spanProcessors: [{ onEnd, onStart: nothing, forceFlush: nothing, shutdown: nothing }],
   }).register();
-  enableOpenTelemetry({ linkDelayedJobs: settings.link });
+  enableOpenTelemetry();
 }
 
 if (settings.sentry) {

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { after, type TestContext } from "node:test";
+import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
@@ -15,29 +15,6 @@ export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 
 export const pool = new pg.Pool({ connectionString: url, max: 4 });
 after(() => pool.end());
-
-const DEFAULTS_PAGES = ["reference/defaults.md", "older-versions/older-defaults.md"]
-  .map((page) => readFileSync(`${PACKAGE}/../../docs/${page}`, "utf8"))
-  .join("");
-/** The defaults that the manual recommends. */
-export const RECOMMENDED = String(/use_defaults\('(.+?)'/.exec(DEFAULTS_PAGES)?.[1]);
-export const ORIGINAL = "original";
-
-/** Without a version, chooses the defaults of a test that pins none. */
-export async function useDefaults(version = process.env.QUEEN_TEST_DEFAULTS ?? RECOMMENDED): Promise<void> {
-  await pool.query("SELECT queen.use_defaults(nullif($1, $2))", [version, ORIGINAL]);
-}
-await useDefaults();
-
-/**
- * Chooses older defaults for the rest of a test, which must not run beside others.
- * `row` quotes the row of the manual that explains why.
- */
-export async function pinDefaults(t: TestContext, version: string, row: string): Promise<void> {
-  if (!DEFAULTS_PAGES.includes(row)) throw new Error(`no page about defaults says "${row}", so the difference may be a fault`);
-  t.after(() => useDefaults());
-  await useDefaults(version);
-}
 
 /** A wait for unknown jobs. Unlike with 0, a worker first gives such a job back, as it does by default. */
 export const BRIEF_WAIT = "50ms";

@@ -3,7 +3,7 @@
 
 import type { Logger } from "../common/log.js";
 import { now } from "../common/waiting.js";
-import { explain, isNotCallable } from "../worker/connection/advice.js";
+import { explain, mayNotCall } from "../worker/connection/advice.js";
 import type { Connection } from "../worker/connection/connection.js";
 import { COUNT_BLOCKED_KEYS } from "../worker/statements.js";
 
@@ -56,7 +56,7 @@ export class BlockedKeys {
     try {
       return Number((await connection.fetch(COUNT_BLOCKED_KEYS, [queue, this.group])).rows[0]?.[0]);
     } catch (error) {
-      if (isNotCallable(error)) this.#canCount = false;
+      if (mayNotCall(error)) this.#canCount = false;
       else this.logger.info(`cannot count the blocked keys of the queue \`${queue}\`: ${explain(error)}`);
       return undefined;
     }

@@ -1,14 +1,14 @@
 // Publishes events on a connection of the library's user.
 
-import { isObject, knownOptions, optional, text } from "../common/input.js";
+import { isObject, knownOptions, text } from "../common/input.js";
 import type { Database } from "../drivers/database.js";
 import { type JobType, pushArguments, storeOf, withHooks } from "../producer/enqueue.js";
 import { encode } from "../values/encode.js";
-import { keyText } from "../values/keys.js";
+import type { Key } from "../values/keys.js";
 
 export interface PublishOptions {
   /** Events with the same key keep their order. All events without a key share one. */
-  key?: string | number | bigint | undefined;
+  key?: Key | undefined;
   /** A JSON object that handlers find in their context. */
   headers?: Record<string, unknown> | undefined;
   /** Store the event only if its key has had none with this id in the last hour. */
@@ -27,13 +27,12 @@ export async function publish(
   if (!isObject(event)) {
     throw new TypeError("an event is one object, and neither an array nor its JSON");
   }
-  const checked = { ...options, key: optional("key", options.key, keyText) };
   const job: JobType = {
     queue: text("queue", queue),
     name: "type" in event ? String(event.type) : "",
     priority: "normal",
   };
-  const named = pushArguments(job, checked);
+  const named = pushArguments(job, options);
   const bodies = [encode("event", event)];
-  return withHooks({ job, bodies, named, options: checked }, (batch) => store.publish(batch));
+  return withHooks({ job, bodies, named, options }, (batch) => store.publish(batch));
 }

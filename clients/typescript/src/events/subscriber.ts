@@ -24,15 +24,15 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   /** The consumer group, which is mostly the name of the service. Keep it: the position is stored under it. */
   group: string;
   /**
-   * A new group starts with the oldest stored event, as by default, or now. With `queen.use_defaults('0.7')`, a rebuild
-   * needs `"oldest"` if events are deleted. A group that exists goes on.
+   * A new group starts with the oldest stored event, as by default, or now. A rebuild needs `"oldest"` if events are deleted.
+   * A group that exists goes on.
    */
   start?: "oldest" | "now" | undefined;
   /** The events of a key come one after the other, also through retries. Default: true. */
   ordered?: boolean | undefined;
   /**
-   * The later events of a key wait until its dead letter is replayed, repaired or discarded. By default, the group keeps
-   * what it has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+   * The later events of a key wait until its dead letter is replayed, repaired or discarded. By default, a new ordered
+   * group has it on, and any other keeps what it has.
    */
   blockOnDeadLetter?: boolean | undefined;
   /**
@@ -62,12 +62,6 @@ type WithoutSchema = HandlerOptions<unknown> & { schema?: undefined };
 
 export type EventHandler<Event, Given = EventContext> = (event: Event, context: Given) => unknown;
 
-/**
- * TypeScript compares a method's parameter both ways, unless it is a plain function type. So the second part, which
- * demands nothing, lets an override take handlers of an `EventContext`.
- */
-type HandlerParameter<Event, Given> = EventHandler<Event, Given> & object;
-
 /** Handles the events of a queue for one consumer group, and ignores those of other types. */
 export class Subscriber {
   /** @internal */
@@ -94,7 +88,6 @@ export class Subscriber {
       ordered: oneOf("ordered", ordered, [true, false]),
       keyConcurrency: optional("keyConcurrency", keyConcurrency, count),
       rate: limit && [limit.limit, limit.seconds],
-      // JSON leaves these out unless they are set. An older queen refuses their names.
       blockOnDeadLetter: optional("blockOnDeadLetter", blockOnDeadLetter, (name, on) => oneOf(name, on, [true, false])),
       rebuildOf: optional("rebuildOf", rebuildOf, text),
       start: optional("start", start, (name, at) => oneOf(name, at, ["oldest", "now"])),
@@ -104,16 +97,16 @@ export class Subscriber {
   /** Adds the handler of one or several types. */
   on(
     type: string | readonly string[] | WithoutSchema,
-    handler: HandlerParameter<Record<string, unknown>, RunningEvent>,
+    handler: EventHandler<Record<string, unknown>, RunningEvent>,
   ): this;
   /** Adds a handler whose events have the type of its schema, or of its parameter. */
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
-    handler: HandlerParameter<Event, RunningEvent>,
+    handler: EventHandler<Event, RunningEvent>,
   ): this;
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
-    handler: HandlerParameter<Event, RunningEvent>,
+    handler: EventHandler<Event, RunningEvent>,
   ): this {
     const options = (typeof type === "string" || Array.isArray(type) ? { type } : type) as HandlerOptions<Event>;
     knownOptions("a handler", options, ["type", "schema", "retry", "timeout"]);
@@ -123,16 +116,16 @@ export class Subscriber {
   /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
   onBatch(
     options: WithoutSchema & { size: number },
-    handler: HandlerParameter<Record<string, unknown>[], RunningBatch>,
+    handler: EventHandler<Record<string, unknown>[], RunningBatch>,
   ): this;
   /** Adds a handler of batches whose events have the type of its schema, or of its parameter. */
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
-    handler: HandlerParameter<Event[], RunningBatch>,
+    handler: EventHandler<Event[], RunningBatch>,
   ): this;
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
-    handler: HandlerParameter<Event[], RunningBatch>,
+    handler: EventHandler<Event[], RunningBatch>,
   ): this {
     knownOptions("a batch", options, ["type", "size", "schema", "retry", "timeout"], '{ type: "*", size: 100 }');
     const { size, schema, ...rest } = options;

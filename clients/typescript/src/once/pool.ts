@@ -45,12 +45,11 @@ export interface PoolFacts {
   readonly failure: string | undefined;
 }
 
-/** Returns how many connections the handlers may hold. */
-function limitOf(size: number | undefined, leavesConnection: boolean | undefined): number {
-  return size && size > 1 && leavesConnection ? size - 1 : (size ?? Infinity);
+/** Returns how many connections the handlers may hold. One stays free, so that they can also read through the pool. */
+function limitOf(size = Infinity): number {
+  return Math.max(1, size - 1);
 }
 
-/** Another version of the package in this process may have made the record, so its public members are frozen. */
 export class Pool {
   /** All but the queued ones. */
   readonly #borrowers = new Set<Borrower>();
@@ -75,8 +74,8 @@ export class Pool {
     return [...this.#borrowers].filter((borrower) => borrower.state === state).length;
   }
 
-  borrow(since: number, { leavesConnection = false }): Borrower {
-    const mustQueue = leavesConnection && (this.#queue.size > 0 || !this.#hasRoom());
+  borrow(since: number): Borrower {
+    const mustQueue = this.#queue.size > 0 || !this.#hasRoom();
     const borrower: Borrower = { state: mustQueue ? "queued" : "asking", since };
     if (mustQueue) borrower.turn = new Promise((resolve) => this.#queue.set(borrower, resolve));
     else this.#borrowers.add(borrower);
@@ -117,9 +116,9 @@ export class Pool {
     this.#failure = { at: now(), error };
   }
 
-  noteTimeoutInHandler(leavesConnection: boolean | undefined): void {
+  noteTimeoutInHandler(): void {
     const held = this.count("live") + this.count("ended");
-    const isFull = this.size ? held >= limitOf(this.size, leavesConnection) : this.count("asking") > 0;
+    const isFull = this.size ? held >= limitOf(this.size) : this.count("asking") > 0;
     if (isFull) this.#exhaustedAt = now();
   }
 
@@ -145,15 +144,15 @@ export class Pool {
   }
 
   #hasRoom(): boolean {
-    return this.#borrowers.size < Math.max(1, (this.size ?? Infinity) - 1);
+    return this.#borrowers.size < limitOf(this.size);
   }
 }
 
-export function factsOf(pool: Pool, leavesConnection?: boolean): PoolFacts {
+export function factsOf(pool: Pool): PoolFacts {
   const { size, live, ended, unchangedFor, jobsWaitFor, othersWaitFor, hasHandlerTimedOut, failure } = pool.sample();
   return {
     size,
-    limit: size && limitOf(size, leavesConnection),
+    limit: size && limitOf(size),
     holders: live + ended,
     endedHolders: ended,
     waitingJobs: jobsWaitFor >= STALL_TIME ? pool.count("asking") : 0,
@@ -164,7 +163,7 @@ export function factsOf(pool: Pool, leavesConnection?: boolean): PoolFacts {
   };
 }
 
-const pools = shared("once-pools", () => ({
+const pools = shared("once-pool-records", () => ({
   bySource: new WeakMap<object, Promise<Pool>>(),
   byIdentity: new WeakMap<object, Pool>(),
   /** Stands for all pools that the library cannot see. */

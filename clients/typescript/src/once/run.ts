@@ -23,8 +23,8 @@ import type { Shortage } from "./shortage.js";
 import { BEGIN, type Begun, CURRENT_TRANSACTION, FINISH, ROLE, SET_ROLE } from "./statements.js";
 import { type AbandonedTransactions, type Step, Watchdog } from "./watchdog.js";
 
-/** The schema or the function is missing, or a router refuses it. */
-const UNSUPPORTED = ["3F000", "42883", "0A000"];
+/** The schema or the function is missing. */
+const QUEEN_IS_MISSING = ["3F000", "42883"];
 
 /** The SQLSTATE of a refused statement, as opposed to the code of a lost connection. */
 const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
@@ -51,7 +51,6 @@ export interface OnceParts {
   readonly abandoned: AbandonedTransactions;
   readonly pools: Set<Pool>;
   readonly shortage: Shortage;
-  readonly leavesConnection: boolean;
   /** The queues that the worker does not pop, and until when. */
   readonly pausedQueues: Map<string, number>;
 }
@@ -147,7 +146,7 @@ export class OnceRun {
     this.#wait ??= new Wait(pool);
     const wait = this.#wait;
     const watchdog = new Watchdog(connection, wait);
-    const borrower = pool.borrow(wait.since, this.parts);
+    const borrower = pool.borrow(wait.since);
     pools.add(pool);
     let lent: Session | undefined;
     let isOver = false;
@@ -275,9 +274,8 @@ export class OnceRun {
       this.#role = changingRole.has(this.jobType) ? await fetchText(query, ROLE, []) : undefined;
     } catch (cause) {
       if (isConnectionLostOrRefused(cause)) session.cut();
-      if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
-      const need = "`once` needs queen 0.5 or later (ALTER EXTENSION queen UPDATE)";
-      throw new Error(`${need}, and connections to the database of the queue, without a router`, { cause });
+      if (!QUEEN_IS_MISSING.includes(codeOf(cause) ?? "")) throw cause;
+      throw new Error("`once` needs connections to the database of the queue, but this one lacks queen's functions", { cause });
     }
   }
 
@@ -312,7 +310,7 @@ export class OnceRun {
     try {
       this.#value = await handle(this.#isNew.length > 1 ? this.#newEventsOf(payload) : payload, session.tx, session.query);
     } catch (error) {
-      if (isPoolTimeout(error)) pool.noteTimeoutInHandler(this.parts.leavesConnection);
+      if (isPoolTimeout(error)) pool.noteTimeoutInHandler();
       throw error;
     }
     if (control.keepsResult) control.returned ??= returnedOf(this.#value);

@@ -7,10 +7,10 @@ import type { Query } from "../drivers/driver.js";
 import { isPlainPool } from "../drivers/pg.js";
 import { callBeforeEnqueue, hooks, type Sending, sendings } from "../hooks.js";
 import { encode } from "../values/encode.js";
-import { DEFAULT_PARTITION, keyText, type WithKey } from "../values/keys.js";
+import { DEFAULT_PARTITION, type Key, keyText } from "../values/keys.js";
 import { pushGathered, pushItems } from "./gather.js";
 import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "./result.js";
-import { prepareIntegers, READ_RESULT } from "./result.js";
+import { READ_RESULT } from "./result.js";
 import { isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
 
 export type Priority = "urgent" | "normal" | "low";
@@ -22,7 +22,7 @@ export interface EnqueueOptions {
   /** Run the job at this time. */
   at?: Date | undefined;
   /** The partition, for example that of a customer. An ordered worker runs its jobs one after the other. */
-  key?: string | undefined;
+  key?: Key | undefined;
   /** Urgent jobs start before all others, and low ones only if no other can. Not with `key`. */
   priority?: Priority | undefined;
   /**
@@ -167,10 +167,8 @@ class DatabaseStore implements Store {
     return this.callWithId("job_state", job, id, group) as Promise<JobState>;
   }
 
-  async result(job: JobType, id: string, group: string | undefined): Promise<ResultRow> {
-    const row = await fetchJson<ResultRow>(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
-    await prepareIntegers(this.query, [row]);
-    return row;
+  result(job: JobType, id: string, group: string | undefined): Promise<ResultRow> {
+    return fetchJson(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
   }
 
   openFlow({ job, bodies, named, ownHeaders }: Batch, settings: FlowSettings): Promise<string> {
@@ -182,10 +180,8 @@ class DatabaseStore implements Store {
     return fetchText(this.query, `SELECT ${call}::text AS result`, texts);
   }
 
-  async flowMembers(id: string): Promise<MemberRow[]> {
-    const rows = await fetchJson<MemberRow[]>(this.query, FLOW_MEMBERS, [id]);
-    await prepareIntegers(this.query, rows);
-    return rows;
+  flowMembers(id: string): Promise<MemberRow[]> {
+    return fetchJson(this.query, FLOW_MEMBERS, [id]);
   }
 
   cancelFlow(id: string): Promise<CancelledFlow> {
@@ -234,13 +230,13 @@ export function priority(name: string, value: unknown): Priority {
 }
 
 /** Returns the message of a job, whose payload is JSON already. */
-export function body(job: JobType, payload: string, { correlationId }: WithKey<EnqueueOptions>): string {
+export function body(job: JobType, payload: string, { correlationId }: EnqueueOptions): string {
   const id = optional("correlationId", correlationId, text);
   const correlation = id === undefined ? "" : `,"correlation_id":${JSON.stringify(id)}`;
   return `{"job_type":${JSON.stringify(job.name)},"payload":${payload}${correlation}}`;
 }
 
-export function pushArguments(job: JobType, options: WithKey<EnqueueOptions>): PushArguments {
+export function pushArguments(job: JobType, options: EnqueueOptions): PushArguments {
   knownOptions("enqueue", options, OPTIONS);
   const named: PushArguments = {
     partition: partitionOf(job, options),
@@ -270,7 +266,7 @@ export function pushArguments(job: JobType, options: WithKey<EnqueueOptions>): P
   return { ...named, transactionId: unique, uniqueUntil: until };
 }
 
-function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: WithKey<EnqueueOptions>): string | undefined {
+function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: EnqueueOptions): string | undefined {
   if (uniquePerJob === undefined) return optional("unique", unique, text);
   if (unique !== undefined) throw new TypeError("a job can have only one of `unique` and `uniquePerJob`");
   return keyPerJob(job.name, uniquePerJob);
@@ -310,7 +306,7 @@ async function announce<Ids extends string | string[]>(
   }
 }
 
-export function partitionOf(job: JobType, options: WithKey<EnqueueOptions>): string {
+export function partitionOf(job: JobType, options: EnqueueOptions): string {
   const chosen = optional("priority", options.priority, priority) ?? job.priority;
   const key = optional("key", options.key, keyText);
   if (key !== undefined && chosen !== "normal") {
@@ -319,7 +315,7 @@ export function partitionOf(job: JobType, options: WithKey<EnqueueOptions>): str
   return key ?? PARTITION_OF_PRIORITY[chosen];
 }
 
-function headersOf({ headers, deadline }: WithKey<EnqueueOptions>): string | undefined {
+function headersOf({ headers, deadline }: EnqueueOptions): string | undefined {
   if (headers !== undefined && !isObject(headers)) throw new TypeError("`headers` must be an object");
   const own = optional("headers", headers, encode);
   return deadline === undefined ? own : JSON.stringify({ ...headers, "x-deadline": time("deadline", deadline) });

@@ -1,7 +1,7 @@
 // Sends the items of `queen.push_items`. Concurrent enqueues on a pool share a statement, and so a round trip and a commit.
 //
 // The first call asks the pool for a connection, as it would alone. Others join it until its statement is sent. Only
-// calls for one partition gather, because they need the same locks and the same shard of a router.
+// calls for one partition gather, because they need the same locks.
 
 import { isObject } from "../common/input.js";
 import { fetchText } from "../drivers/database.js";

@@ -1,10 +1,7 @@
 // What the database tells about a job or a flow: its state, result and progress.
 
-import { escaping, STDERR, Warnings } from "../common/log.js";
 import { shareClass } from "../common/shared.js";
-import { fetchText } from "../drivers/database.js";
-import type { Query } from "../drivers/driver.js";
-import { bigIntegersOf, JsonReader } from "../values/decode.js";
+import { readerWithoutWorker } from "../values/decode.js";
 
 export type JobState = "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown";
 export type ResultState = "scheduled" | "waiting" | "running" | "ended" | "unknown";
@@ -70,8 +67,8 @@ export function resultOf<Result>(row: ResultRow): JobResult<Result> {
   const result = {
     ...{ state, outcome, resultError, error, attempts, endedBy },
     hasValue: valueJson !== undefined,
-    value: valueJson && JSON.parse(valueJson),
-    progress: progressJson && JSON.parse(progressJson),
+    value: (valueJson && readerWithoutWorker.parse(valueJson, "result")) as JobResult<Result>["value"],
+    progress: progressJson && readerWithoutWorker.parse(progressJson, "progress"),
     enqueuedAt: dateOf(row.enqueuedAt),
     startedAt: dateOf(row.startedAt),
     endedAt: dateOf(row.endedAt),
@@ -112,27 +109,6 @@ export async function untilEnded(
     if (left <= 0) throw new WaitTimeoutError(`the job has not ended within ${seconds}s; it is ${row.state}`);
     const pause = Math.min(Math.max(waited / 10, MIN_POLL_PAUSE_MS), MAX_POLL_PAUSE_MS, left);
     await new Promise((resolve) => setTimeout(resolve, pause));
-  }
-}
-
-/** A refused call would abort the caller's transaction. */
-const MAY_READ_DEFAULTS = `SELECT
-  (has_function_privilege(to_regprocedure('queen.defaults(text)'), 'EXECUTE') IS TRUE)::text AS result`;
-
-const AS_STRINGS = "SELECT coalesce(queen.defaults() #>> '{worker,bigIntegersAsStrings}', 'false') AS result";
-
-const warnings = new Warnings(escaping(STDERR));
-
-/** Applies the rule for large integers. It asks for the database's defaults only when it meets such an integer. */
-export async function prepareIntegers(query: Query, rows: ResultRow[]): Promise<void> {
-  const texts = rows.flatMap(({ valueJson = "", progressJson = "" }) => [valueJson, progressJson]);
-  if (texts.every((json) => bigIntegersOf(json).next().done)) return;
-  const isTrue = async (statement: string) => (await fetchText(query, statement, [])) === "true";
-  const bigIntegersAsStrings = (await isTrue(MAY_READ_DEFAULTS)) && (await isTrue(AS_STRINGS));
-  const reader = new JsonReader({ bigIntegersAsStrings }, warnings);
-  for (const row of rows) {
-    row.valueJson &&= reader.prepare(row.valueJson, "result");
-    row.progressJson &&= reader.prepare(row.progressJson, "progress");
   }
 }
 

@@ -6,11 +6,14 @@ import type { Batch, Cancelled, EnqueueOptions, PushArguments, Store } from "../
 import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "../producer/result.js";
 import { warnOfOtherType } from "../producer/unique.js";
 
+/** An integer as `key` has become its digits. */
+export type RecordedOptions = EnqueueOptions & { key?: string | undefined };
+
 export interface Entry {
   readonly id: string;
   readonly job: AnyJob;
   readonly payload: unknown;
-  readonly options: EnqueueOptions;
+  readonly options: RecordedOptions;
   readonly named: PushArguments;
   /** A cancelled job is `unknown`. */
   state: JobState;
@@ -205,7 +208,8 @@ export class Recorder implements Store {
     return bodies.map((body, index) => {
       const key = ownKeys?.[index];
       const named = key ? { ...batch.named, partition: key } : batch.named;
-      const given = key ? { ...batch.options, key } : batch.options;
+      const hasKey = key !== undefined || batch.options.key !== undefined;
+      const given = (hasKey ? { ...batch.options, key: named.partition } : batch.options) as RecordedOptions;
       const state = flow || named.delaySeconds !== undefined || named.deliverAt ? "scheduled" : "waiting";
       const id = randomUUID();
       const headers = ownHeaders && (ownHeaders[index] ?? (given.headers && "{}"));

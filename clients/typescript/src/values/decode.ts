@@ -1,7 +1,7 @@
 // Reads the JSON that other programs have stored. It also looks into the text, which must be valid JSON, for what
 // `JSON.parse` loses: the digits of numbers.
 
-import type { Warnings } from "../common/log.js";
+import { escaping, STDERR, Warnings } from "../common/log.js";
 
 interface Token {
   readonly text: string;
@@ -46,8 +46,7 @@ function endOfString(json: string, start: number): number {
 }
 
 /** Yields the integers that a `number` may round. */
-export function* bigIntegersOf(json: string): Generator<Token> {
-  if (!LONG_NUMBER.test(json)) return;
+function* bigIntegersOf(json: string): Generator<Token> {
   for (const token of tokensOf(json)) {
     const { text } = token;
     if (/^-?\d+$/.test(text) && !Number.isSafeInteger(Number(text)) && !isWholeDouble(text)) yield token;
@@ -81,40 +80,28 @@ export function partsOf(json: string): Map<string | number | undefined, string> 
 /** Producers choose the names in a path. */
 const MAX_PATH_LENGTH = 200;
 
-const BECAME_STRING = "so it has become a string";
-const IS_ROUNDED =
-  "so it may be rounded. With queen.use_defaults('0.5'), it arrives as a string. " +
-  "A handler also finds all digits of its payload in `context.payloadText`";
-
+/** Parses JSON, and makes a string of each integer that is too large for a number. */
 export class JsonReader {
-  constructor(
-    private readonly defaults: { readonly bigIntegersAsStrings?: boolean },
-    private readonly warnings?: Warnings,
-  ) {}
+  constructor(private readonly warnings?: Warnings) {}
 
   /** `name` begins the paths in warnings. */
   parse(json: string, name?: string): unknown {
     const value = JSON.parse(json);
-    const prepared = this.prepare(json, name);
-    return prepared === json ? value : JSON.parse(prepared);
-  }
-
-  /** Returns the text to give to `JSON.parse`, and warns of the integers that are too large for it. */
-  prepare(json: string, name?: string): string {
     // This saves most jobs a generator.
-    if (!LONG_NUMBER.test(json)) return json;
-    const { bigIntegersAsStrings } = this.defaults;
+    if (!LONG_NUMBER.test(json)) return value;
     let quoted = "";
     let end = 0;
     for (const { text, start, path } of bigIntegersOf(json)) {
       const place = (name ? [name, ...path] : path).join(".").slice(0, MAX_PATH_LENGTH);
-      const effect = bigIntegersAsStrings ? BECAME_STRING : IS_ROUNDED;
-      const warning = `the integer at \`${place}\` is too large for a number, ${effect}`;
+      const warning = `the integer at \`${place}\` is too large for a number, so it has become a string`;
       // The elements of an array share one warning.
       this.warnings?.once(warning, warning.replace(/\.\d+/g, ".*"));
       quoted += `${json.slice(end, start)}"${text}"`;
       end = start + text.length;
     }
-    return bigIntegersAsStrings ? quoted + json.slice(end) : json;
+    return end === 0 ? value : JSON.parse(quoted + json.slice(end));
   }
 }
+
+/** For results and for tests, which have no `logger`. */
+export const readerWithoutWorker = new JsonReader(new Warnings(escaping(STDERR)));

@@ -1,21 +1,19 @@
 // The key of a job or an event, which names its partition.
 
-import { text } from "../common/input.js";
+import { isUuid, text } from "../common/input.js";
 
 export const DEFAULT_PARTITION = "Default";
 
 /** The key of a job or an event. An integer is the same key as its digits. */
 export type Key = string | number | bigint;
 
-/**
- * `Key` in a call, where `K` has its default. In a type from `Parameters`, `K` is unknown. Programs both read a string
- * from such a key and give it an integer.
- */
-// biome-ignore lint/suspicious/noExplicitAny: no other type allows both.
-export type KeyParameter<K> = unknown extends K ? any : Key;
+/** Longer numbers are often those of phones, cards or accounts. */
+const SHORT_ID = /^(?:[A-Za-z]{1,20}[-_:])?\d{1,9}$/;
 
-/** Options whose `key` may also be an integer. */
-export type WithKey<Options, Given = Key> = Omit<Options, "key"> & { key?: Given | undefined };
+/** Returns whether a key looks like an id. Any other may be personal data, such as an email address. */
+export function mayLogKey(key: string): boolean {
+  return SHORT_ID.test(key) || isUuid(key);
+}
 
 export function keyText(name: string, value: unknown): string {
   if (Number.isSafeInteger(value) || typeof value === "bigint") return String(value);

@@ -123,7 +123,7 @@ export class Attempt implements RunningJob {
   readonly correlationId: string | undefined;
   headers: Record<string, unknown>;
   key: string | undefined;
-  /** Missing outside a handler of batches, and before queen 0.5. */
+  /** Missing outside a handler of batches. */
   batch: readonly BatchEvent[] | undefined;
   readonly [RUN_ONCE]: RunOnce | undefined;
   readonly #envelope: Envelope;

@@ -3,7 +3,6 @@
 import type { Outcome } from "../hooks.js";
 import type { Retry } from "../retry.js";
 import type { State } from "./attempt-context.js";
-import type { Defaults } from "./defaults.js";
 import { afterUndoneCompletion, COMMITTED, COMMITTED_EARLY, GIVEN_BACK, type Settlement, splitBatch } from "./settlement.js";
 
 export interface Facts {
@@ -14,7 +13,6 @@ export interface Facts {
   readonly isBatch: boolean;
   readonly attempt: number;
   readonly retry: Retry;
-  readonly defaults: Pick<Defaults, "timeoutsHoldKeys" | "undoneCompletionFails">;
 }
 
 export interface End {
@@ -38,7 +36,7 @@ export function endOf(state: State, own: Settlement | "abandoned", facts: Facts)
       return byResult(own, facts);
     case "timed_out": {
       // The next job of a key must not start beside a function that can still write. Under `once`, it cannot.
-      const holds = facts.goesOn && facts.isOrdered && !facts.isOnce && facts.defaults.timeoutsHoldKeys === true;
+      const holds = facts.goesOn && facts.isOrdered && !facts.isOnce;
       return { ...byResult(own, facts), holdsKey: holds, holdsSlot: holds };
     }
     case "interrupted":
@@ -67,8 +65,8 @@ function byResult(own: Settlement, { isBatch, isOrdered }: Facts): End {
 }
 
 /** The events of a batch come again one by one, and use their attempts then. */
-function undone({ attempt, retry, defaults, isBatch }: Facts): Settlement {
-  return afterUndoneCompletion(attempt, retry, { fails: defaults.undoneCompletionFails === true && !isBatch });
+function undone({ attempt, retry, isBatch }: Facts): Settlement {
+  return afterUndoneCompletion(attempt, retry, { fails: !isBatch });
 }
 
 function outcomeOf({ status, dead, splitsBatch, repeatsBatch, ifUndone }: Settlement): Outcome {

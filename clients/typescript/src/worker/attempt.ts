@@ -14,7 +14,6 @@ import { returnedOf } from "../values/returned.js";
 import { PayloadError, type Schema, validateAtOnce, validateNull } from "../values/schema.js";
 import { Attempt, Timeout } from "./attempt-context.js";
 import { type End, endOf } from "./attempt-end.js";
-import { retryOf, timeoutOf } from "./defaults.js";
 import type { Held } from "./leases.js";
 import { ALL_TYPES, type Envelope, isBatch, keyForLog, withoutJob } from "./message.js";
 import { ProgressSender } from "./progress.js";
@@ -36,7 +35,6 @@ import type { UnknownJobs } from "./unknown-jobs.js";
 /** The seconds that a function has to end after its `signal` has aborted. */
 export const CLEANUP_TIME = 2;
 
-/** A broker that halves deferred batches has made single events of the largest one by then. */
 const DEFERRALS_BEFORE_WARNING = 20;
 
 const WITHOUT_HANDLER = new Retry({ attempts: 1 });
@@ -83,7 +81,7 @@ export class Run {
       this.#once ??= new OnceRun(this.#job as AnyJob, held, this.#context, parts, settings.logger);
       return this.#once.run(call);
     };
-    held.retry = this.#job && retryOf(this.#job, settings.defaults);
+    held.retry = this.#job?.retry;
     const attempts = (held.retry ?? WITHOUT_HANDLER).attempts;
     const delivery = { message, group: settings.group, firstTimes };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
@@ -91,7 +89,7 @@ export class Run {
 
   /** The seconds that the attempt may take. */
   get timeout(): number | undefined {
-    return this.#job && timeoutOf(this.#job, this.settings.defaults);
+    return this.#job?.timeoutSeconds;
   }
 
   async perform(): Promise<End> {
@@ -135,7 +133,6 @@ export class Run {
       isBatch: isBatch(message),
       attempt: this.#context.attempt,
       retry,
-      defaults: this.settings.defaults,
     });
   }
 
@@ -155,8 +152,7 @@ export class Run {
 
   #afterError(job: AnyJob, error: unknown): End {
     if (this.#once?.givenBack) return this.#report(this.#decide(this.#once.givenBack, "running"), error);
-    const retry = retryOf(job, this.settings.defaults);
-    const own = isInterruption(error, this.held) ? GIVEN_BACK : afterError(error, this.#context.attempt, retry);
+    const own = isInterruption(error, this.held) ? GIVEN_BACK : afterError(error, this.#context.attempt, job.retry);
     // The text for a batch must not speak of a dead letter.
     let end = this.#decide(own.dead && isBatch(this.held.message) ? { ...own, error: summary(error) } : own);
     if (end.ack === COMMITTED_EARLY) return this.#reportEarlyCommit(end, error);
@@ -244,8 +240,7 @@ export class Run {
     return value;
   }
 
-  #limit(job: AnyJob, running: Promise<unknown>): Promise<unknown> {
-    const seconds = timeoutOf(job, this.settings.defaults);
+  #limit({ timeoutSeconds: seconds }: AnyJob, running: Promise<unknown>): Promise<unknown> {
     return seconds === undefined ? running : this.#waitAtMost(seconds, running);
   }
 
@@ -307,7 +302,7 @@ export class Run {
     const { status, dead, delay, error, splitsBatch, repeatsBatch, ifUndone } = end.ack;
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
-    const key = this.settings.defaults.logKeys && keyForLog(this.held.message);
+    const key = keyForLog(this.held.message);
     const place = key ? `${queue}, key=${key}` : queue;
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${place}), attempt ${attempt}`;
     const pause = `${delay?.toFixed(1)} s`;

@@ -7,7 +7,7 @@ import { LeaseLostError } from "../errors.js";
 import type { Retry } from "../retry.js";
 import type { Control } from "./attempt-context.js";
 import { explain, missingGrant } from "./connection/advice.js";
-import { type Connection, isLocked, isShardLost } from "./connection/connection.js";
+import { type Connection, isLocked } from "./connection/connection.js";
 import { byQueue, type Envelope, type Message } from "./message.js";
 import type { Settlement } from "./settlement.js";
 import { BRIEF_LOCK_TIMEOUT, RENEW } from "./statements.js";
@@ -115,7 +115,7 @@ export class Leases {
     try {
       return await this.renewUnlocked(asked, this.seconds);
     } catch (error) {
-      const parts = isShardLost(error) || missingGrant(error) ? byQueue(asked, (held) => held.message) : [];
+      const parts = missingGrant(error) ? byQueue(asked, (held) => held.message) : [];
       if (parts.length > 1) for (const part of parts) await this.tryToRenew(part, closed);
       else if (!closed.aborted) this.logger.warn(`cannot renew leases: ${explain(error)}`);
       return false;

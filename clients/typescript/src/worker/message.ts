@@ -3,6 +3,7 @@
 import { isObject, isUuid } from "../common/input.js";
 import type { BatchEvent } from "../context.js";
 import { JsonReader } from "../values/decode.js";
+import { mayLogKey } from "../values/keys.js";
 
 /** A row of a pop. */
 export interface Message {
@@ -35,9 +36,9 @@ export interface EventLease {
   problem: string | null;
   ids: string[];
   others: { partitionId: string; transactionId: string }[];
-  /** Whether a further event waits behind the lease. Since queen 0.5. */
+  /** Whether a further event waits behind the lease. */
   more?: boolean;
-  /** Only for a handler of batches, and since queen 0.5. */
+  /** Only for a handler of batches. */
   events?: { messageId: string; key: string; type: string | null; headers: unknown }[] | null;
 }
 
@@ -78,14 +79,10 @@ export function isBatch({ event }: Message): boolean {
   return event !== undefined && event.others.length > 0;
 }
 
-const MAX_LOGGED_KEY_LENGTH = 100;
-
-/** Returns the shortened key in quotes. A batch can have several, so it has none here. */
+/** Returns the key in quotes, if a log may show it. A batch can have several, so it has none here. */
 export function keyForLog(message: Message): string | undefined {
   const key = message.event?.key ?? message.partition;
-  if (key === undefined || key === "Default" || isBatch(message)) return undefined;
-  const start = [...key].slice(0, MAX_LOGGED_KEY_LENGTH).join("");
-  return JSON.stringify(start === key ? key : `${start}...`);
+  return key !== undefined && mayLogKey(key) && !isBatch(message) ? `"${key}"` : undefined;
 }
 
 export interface Envelope {
@@ -140,7 +137,7 @@ export function scheduledTimeOf(transactionId: string): Date | undefined {
 }
 
 /** Returns `undefined` if the message is not a job. */
-export function readJob(message: Stored, reader = new JsonReader({})): Envelope | undefined {
+export function readJob(message: Stored, reader = new JsonReader()): Envelope | undefined {
   const body = parse(reader, message.body);
   if (!isObject(body) || typeof body.job_type !== "string" || !("payload" in body)) return undefined;
   const id = body.job_id ?? message.id;
@@ -219,7 +216,7 @@ function parse(reader: JsonReader, json: string, name?: string): unknown {
   }
 }
 
-/** Divides jobs so that each part needs only one shard of a router. */
+/** Divides jobs so that a missing grant for one queue fails no statement for another. */
 export function byQueue<T>(jobs: readonly T[], messageOf: (job: T) => Message): T[][] {
   const parts = new Map<string, T[]>();
   for (const job of jobs) {

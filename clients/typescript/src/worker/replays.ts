@@ -1,11 +1,11 @@
 // Asks the broker which jobs are replays or repairs. Producers can choose transaction ids and headers that look alike.
 
-import { isNotCallable } from "./connection/advice.js";
+import { mayNotCall } from "./connection/advice.js";
 import type { Connection } from "./connection/connection.js";
 import { mayBeReplay, type Message } from "./message.js";
 import { ORIGINALS } from "./statements.js";
 
-/** Sets `original` of the messages that may have one, unless the broker cannot tell. */
+/** Sets `original` of the messages that may have one, unless the login may not ask. */
 export async function findOriginals(connection: Connection, messages: readonly Message[]): Promise<void> {
   const asked = messages.filter(mayBeReplay);
   if (asked.length === 0) return;
@@ -17,6 +17,6 @@ export async function findOriginals(connection: Connection, messages: readonly M
       if (json) message.original = JSON.parse(json);
     }
   } catch (error) {
-    if (!isNotCallable(error)) throw error;
+    if (!mayNotCall(error)) throw error;
   }
 }

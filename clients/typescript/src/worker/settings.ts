@@ -4,7 +4,6 @@ import { count, type Duration, knownOptions, oneOf, optional, seconds, text, who
 import { escaping, type Logger, STDERR } from "../common/log.js";
 import type { Context } from "../context.js";
 import { type AnyJob, Job, Schedule } from "../job.js";
-import { ORIGINAL_DEFAULTS } from "./defaults.js";
 import { DEFAULT_GROUP } from "./message.js";
 
 /** A URL, or pairs such as `host=db1,db2 dbname=shop`, or the options of a `pg.Client`, such as `pool.options`. */
@@ -25,14 +24,14 @@ export interface WorkerOptions {
   ordered?: boolean | undefined;
   /** After this time, other workers get the jobs of a dead one. Jobs can take longer. Default: 60 s. */
   lease?: Duration | undefined;
-  /** How long running jobs may go on when the worker stops. Default: 25 s with `queen.use_defaults`, else 30 s. */
+  /** How long running jobs may go on when the worker stops. Default: 25 s. */
   grace?: Duration | undefined;
   /** The queues delete finished jobs after this time. It is stored with them. New queues have 7 days. */
   keepFinished?: Duration | undefined;
   /**
    * A job of an unknown type, or with a payload that its schema refuses, waits for other code for this time, and
    * then becomes a dead letter. Unless this is `"0s"`, a job is left to a live worker that knows its type, at any age.
-   * Default: 15 minutes with `queen.use_defaults`.
+   * Default: 15 minutes.
    */
   unknownJobsWait?: Duration | undefined;
   /** The worker stops by itself when no job of its queues waits or runs. Jobs for later and blocked keys do not count. */
@@ -79,18 +78,12 @@ export function readSettings(options: WorkerOptions, events?: object) {
     group: text("group", options.group ?? DEFAULT_GROUP),
     ordered: oneOf("ordered", options.ordered ?? false, [true, false]),
     lease: wholeSeconds("lease", options.lease ?? "60s", MAX_LEASE_SECONDS),
-    grace: optional("grace", options.grace ?? undefined, seconds),
-    /** Each run has a copy of the settings, in which it stores the defaults of its database. */
-    defaults: ORIGINAL_DEFAULTS,
+    grace: seconds("grace", options.grace ?? "25s"),
     keepFinished: optional("keepFinished", options.keepFinished, wholeSeconds),
     unknownJobsWait: optional("unknownJobsWait", options.unknownJobsWait ?? undefined, seconds),
     untilEmpty: oneOf("untilEmpty", options.untilEmpty ?? false, [true, false]),
     healthFile: optional("healthFile", options.healthFile, text),
   };
-}
-
-export function graceOf({ grace, defaults }: Settings): number {
-  return grace ?? defaults.grace;
 }
 
 function list<T>(name: string, value: readonly T[]): readonly T[] {

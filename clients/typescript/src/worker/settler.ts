@@ -1,13 +1,12 @@
 // Reports the results of jobs to the broker. While a statement waits for the disk, more jobs end, and the next statement
-// settles all of them. While a router cannot reach a shard, each queue gets a statement of its own. So does each job
-// whose statement has met a lock.
+// settles all of them. A job whose statement has met a lock gets a statement of its own.
 
 import type { Logger } from "../common/log.js";
 import { aborted, Bell, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
-import { explain, isNotCallable } from "./connection/advice.js";
-import { isLasting, isLocked, isShardLost, type Row, sqlState } from "./connection/connection.js";
+import { explain, mayNotCall } from "./connection/advice.js";
+import { isLasting, isLocked, type Row, sqlState } from "./connection/connection.js";
 import type { Held, Leases } from "./leases.js";
-import { byQueue, countByLease } from "./message.js";
+import { countByLease } from "./message.js";
 import { acknowledgment, COMMITTED, DONE, type Settlement } from "./settlement.js";
 import { ACK_LEASES, BRIEF_LOCK_TIMEOUT, COMPLETE_LEASES, FAIL_ONCE, SETTLE } from "./statements.js";
 
@@ -41,14 +40,14 @@ function lockTimeoutFor(batch: Ended[]): string {
 }
 
 export class Settler {
-  /** Whether jobs wait for a shard or a lock. */
+  /** Whether jobs wait for a lock. */
   isDivided = false;
-  /** False once the database has refused `queen.ack_leases`. */
+  /** False once the login has turned out to lack the right to call `queen.ack_leases`. */
   canAckLeases = true;
   /** Returns whether a subscriber's next pop takes the settlement over. */
   offerToPop: ((held: Held, settlement: Settlement) => boolean) | undefined;
   #ended: Ended[] = [];
-  /** The jobs whose statement has met a lock, or has not reached all its shards. */
+  /** The jobs whose statement has met a lock. */
   #postponed: Ended[] = [];
   #retryAt = 0;
   #hasFailed = false;
@@ -83,23 +82,21 @@ export class Settler {
     void aborted(closed).then(() => this.#hasEnded.ring());
     while (!closed.aborted) {
       this.isDivided = this.#postponed.length > 0;
-      if (this.isDivided) await this.settleByQueue(closed);
+      if (this.isDivided) await this.settleApart(closed);
       else if (this.#ended.length > 0) await this.tryToSettle(this.#ended.splice(0), closed);
       else await this.#hasEnded.wait();
     }
   }
 
-  private async settleByQueue(closed: AbortSignal): Promise<void> {
+  private async settleApart(closed: AbortSignal): Promise<void> {
     // The loop may take more jobs now.
     this.leases.changed.ring();
     await this.#hasEnded.until(() => this.#ended.length > 0 || closed.aborted, this.#retryAt - now());
     const due = now() >= this.#retryAt ? this.#postponed.splice(0) : [];
     const jobs = due.concat(this.#ended.splice(0));
     const unlocked = jobs.filter((one) => !one.lockTimeouts);
-    const locked = jobs.filter((one) => one.lockTimeouts).map((one) => [one]);
-    for (const batch of byQueue(unlocked, ({ held }) => held.message).concat(locked)) {
-      await this.tryToSettle(batch, closed);
-    }
+    if (unlocked.length > 0) await this.tryToSettle(unlocked, closed);
+    for (const locked of jobs.filter((one) => one.lockTimeouts)) await this.tryToSettle([locked], closed);
   }
 
   /** Lets each of these jobs have a statement of its own, because one of them is locked. */
@@ -109,12 +106,8 @@ export class Settler {
       if (one.lockTimeouts !== LOCK_TIMEOUTS_BEFORE_WARNING) continue;
       this.logger.warn(`message ${one.held.message.id} is locked by an open transaction, and is settled when that ends`);
     }
-    this.postpone(batch);
-  }
-
-  private postpone(batch: Ended[]): void {
     this.#postponed = this.#postponed.concat(batch);
-    // The first batch may have jobs of other shards or keys, which must not wait.
+    // The first batch may have jobs of other keys, which must not wait.
     this.#retryAt = now() + (this.isDivided ? RETRY_PAUSE : 0);
   }
 
@@ -132,7 +125,6 @@ export class Settler {
       this.logger.warn(`cannot settle jobs, trying again: ${explain(error)}`);
       const left = isLasting(error) ? await this.settleEach(batch) : batch;
       for (const one of left) one.mayBeSettled ||= !isLasting(error);
-      if (isShardLost(error)) return this.postpone(left);
       this.#ended = left.concat(this.#ended);
       // The first failure is mostly a connection that was closed while it was idle.
       if (this.#hasFailed) await sleep(RETRY_PAUSE, closed);
@@ -161,7 +153,7 @@ export class Settler {
     try {
       if (this.canAckLeases && batch[0]?.held.message.event) return await send(ACK_LEASES);
     } catch (error) {
-      if (!isNotCallable(error)) throw error;
+      if (!mayNotCall(error)) throw error;
       this.canAckLeases = false;
     }
     return send(COMPLETE_LEASES);

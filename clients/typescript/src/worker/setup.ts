@@ -2,12 +2,12 @@
 
 import { RETRY_PAUSE, sleep } from "../common/waiting.js";
 import { validate } from "../values/schema.js";
-import { explain, INSUFFICIENT_PRIVILEGE, isNotCallable, missingGrant, throwWithAdvice } from "./connection/advice.js";
-import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection/connection.js";
-import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
+import { explain, INSUFFICIENT_PRIVILEGE, missingGrant, throwWithAdvice } from "./connection/advice.js";
+import { type Connection, sqlState, UnavailableError } from "./connection/connection.js";
+import { VERSION } from "./heartbeat.js";
 import type { SchedulesAndRates } from "./schedules-and-rates.js";
 import type { Settings } from "./settings.js";
-import { CONFIGURE, DECLARE, DECLARE_EVENTS, DEFAULTS, JOB_SETUP, SCHEDULE } from "./statements.js";
+import { CONFIGURE, DECLARE, DECLARE_EVENTS, EXTENSION_VERSION, JOB_SETUP, SCHEDULE } from "./statements.js";
 
 /** How long new queues keep finished jobs: a week. */
 const KEEP_SECONDS = 604_800;
@@ -28,26 +28,27 @@ export interface Declared {
 
 function queueOptionsOf(settings: Settings): object {
   const { ordered, events } = settings;
-  const attempts = Math.max(...[...settings.jobs.values()].map((job) => retryOf(job, settings.defaults).attempts));
+  const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
   const isRebuild = events && "rebuildOf" in events && events.rebuildOf !== undefined;
   return events
-    ? { ...events, attempts, refuseGap: isRebuild ? settings.defaults.rebuildsRefuseGaps : undefined }
+    ? { ...events, attempts, refuseGap: isRebuild || undefined }
     : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
 }
 
-async function readDefaults(connection: Connection): Promise<Defaults> {
-  try {
-    return parseDefaults((await connection.fetch(DEFAULTS, [])).rows[0]?.[0]);
-  } catch (error) {
-    if (isNotCallable(error)) return UNREADABLE_DEFAULTS;
-    throw error;
+/** An older extension would run the jobs by other rules. If there is none, the next statement fails. */
+async function checkExtension(connection: Connection): Promise<void> {
+  const installed = (await connection.fetch(EXTENSION_VERSION, [])).rows[0]?.[0];
+  const needed = VERSION.split(".", 2).join(".");
+  if (installed && installed.localeCompare(needed, "en", { numeric: true }) < 0) {
+    throw new Error(
+      `this library needs queen ${needed} or later, but the database has ${installed}. Run: ALTER EXTENSION queen UPDATE`,
+    );
   }
 }
 
-/** Also stores the database's defaults in `settings`, even if the login may declare nothing. */
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
   const { group, ordered, events, logger } = settings;
-  settings.defaults = await readDefaults(connection);
+  await checkExtension(connection);
   const queueOptions = queueOptionsOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   const refusals = new Map<string, unknown>();
@@ -117,7 +118,7 @@ export async function declareAtStart(
       await schedulesAndRates.start((queue) => !declared.refusals.has(queue));
       return declared;
     } catch (error) {
-      const isUnavailable = error instanceof UnavailableError || isShardLost(error);
+      const isUnavailable = error instanceof UnavailableError;
       if (!(isUnavailable || missingGrant(error) || PASSING_AT_START.includes(sqlState(error) ?? ""))) throw error;
       if (missingGrant(error)) hasWaited = true;
       settings.logger.warn(`cannot set up the queues, trying again: ${explain(error)}`);

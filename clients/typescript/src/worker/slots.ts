@@ -58,7 +58,6 @@ export class Slots {
       warnings,
       abandoned: new AbandonedTransactions(leases.connection, warnings),
       pools: new Set(),
-      leavesConnection: settings.defaults.onceLeavesConnection ?? false,
       shortage: new Shortage(settings.concurrency),
       pausedQueues: new Map(),
       firstTimes: new FirstTimes(settings.group, settings.logger),
@@ -92,13 +91,13 @@ export class Slots {
 
   /** The probe must not restart all workers while an outage lasts. */
   countStuckForProbe(): number {
-    return this.countStuck(this.settings.defaults.lostLeasesFailProbe ? this.reportedAt : -Infinity);
+    return this.countStuck(this.reportedAt);
   }
 
   countFree(): number {
     const { held } = this.leases;
     const { concurrency } = this.settings;
-    // Jobs that wait for a shard or a lock may use up the usual limit.
+    // Jobs that wait for a lock may use up the usual limit.
     const limit = MAX_UNSETTLED * concurrency * (this.settler.isDivided ? 2 : 1);
     if ((this.#suspect && held.has(this.#suspect)) || held.size >= limit) return 0;
     return concurrency - this.running.size;

@@ -4,7 +4,6 @@ import { Warnings } from "../common/log.js";
 import { now } from "../common/waiting.js";
 import { factsOf, NO_ANSWER, type Pool, type PoolFacts, STALL_TIME } from "../once/pool.js";
 import type { Servers } from "./connection/servers.js";
-import type { Defaults } from "./defaults.js";
 import type { Settings } from "./settings.js";
 import { summary } from "./settlement.js";
 
@@ -26,7 +25,6 @@ export interface Facts {
   readonly runningJobs: number;
   /** The time since the database has answered the worker's report. */
   readonly answerAge: number;
-  readonly defaults: Pick<Defaults, "stallsFailProbe">;
 }
 
 export interface Stall {
@@ -37,29 +35,28 @@ export interface Stall {
 }
 
 export function stallsOf(facts: Facts): Stall[] {
-  const { pools, refusedLogin, runningJobs, defaults } = facts;
+  const { pools, refusedLogin, runningJobs } = facts;
   const stalls = pools.flatMap((pool) => stallOf(pool, facts) ?? []);
   if (!refusedLogin) return stalls;
   const reason = `the database refuses the worker's login: ${refusedLogin.error}. Restart the worker with valid credentials`;
-  const failsProbe = defaults.stallsFailProbe && refusedLogin.seconds >= REFUSED_LOGIN_TIME && runningJobs === 0;
+  const failsProbe = refusedLogin.seconds >= REFUSED_LOGIN_TIME && runningJobs === 0;
   return [{ kind: "refused_login", reason, failsProbe }, ...stalls];
 }
 
-function stallOf(pool: PoolFacts, { defaults, answerAge }: Facts): Stall | undefined {
+function stallOf(pool: PoolFacts, { answerAge }: Facts): Stall | undefined {
   const { size, limit, holders, endedHolders, idle, doOthersWait, failure } = pool;
   const areAllEnded = endedHolders > 0 && endedHolders === holders;
   if (areAllEnded && (limit ? holders >= limit : failure === NO_ANSWER) && idle >= STALL_TIME) {
     const reason =
       "handlers whose attempts have ended hold all connections of the pool of `once`. Restart the worker, and give " +
       "their calls timeouts of their own";
-    return { kind: "ended_attempts", reason, failsProbe: defaults.stallsFailProbe && answerAge < Math.min(MAX_ANSWER_AGE, idle) };
+    return { kind: "ended_attempts", reason, failsProbe: answerAge < Math.min(MAX_ANSWER_AGE, idle) };
   }
   if (failure) return { kind: "no_connection", reason: noConnection(failure) };
   if (holders === endedHolders) return undefined;
   const isFull = limit ? holders >= limit : pool.waitingJobs > 0;
   if (pool.wasExhausted || (isFull && idle >= STALL_TIME && doOthersWait)) {
-    const orDefaults = limit === size && (size ?? 0) > 1 ? ", or restart after queen.use_defaults('0.7')" : "";
-    return { kind: "exhausted", reason: `${HOLD_ALL}, and wait for another. Read ${REMEDY}${orDefaults}` };
+    return { kind: "exhausted", reason: `${HOLD_ALL}, and wait for another. Read ${REMEDY}` };
   }
   const hasSpare = size !== undefined && holders < size;
   if (!isFull || hasSpare || doOthersWait !== undefined || idle < SUSPICION_TIME) return undefined;
@@ -77,7 +74,7 @@ export class Stalls {
   readonly #warnings: Warnings;
 
   constructor(
-    private readonly settings: Settings,
+    settings: Settings,
     private readonly servers: Servers,
     private readonly pools: Set<Pool>,
   ) {
@@ -97,11 +94,10 @@ export class Stalls {
     const refusal = this.servers.refusedLogin;
     const isRefused = refusal && now() < refusal.at + MAX_ANSWER_AGE;
     this.#current = stallsOf({
-      pools: [...this.pools].map((pool) => factsOf(pool, this.settings.defaults.onceLeavesConnection)),
+      pools: [...this.pools].map(factsOf),
       refusedLogin: isRefused ? { error: summary(refusal.error), seconds: now() - refusal.since } : undefined,
       runningJobs,
       answerAge: now() - reportedAt,
-      defaults: this.settings.defaults,
     });
     for (const { kind, reason } of this.#current) this.#warnings.every(LOG_INTERVAL, reason, kind);
   }

@@ -36,7 +36,7 @@ export const FAIL_ONCE = `SELECT queen.fail_once($2, $3::uuid[], $4::json) WHERE
 /** Returns the leases that had ended. */
 export const COMPLETE_LEASES = `SELECT id FROM unnest($2::uuid[]) id WHERE queen.ack_lease(id) = 0 AND ${LOCK_TIMEOUT}`;
 
-/** The same at a lower cost for each lease. It needs queen 0.5, and a router refuses it. */
+/** The same at a lower cost for each lease. */
 export const ACK_LEASES = `SELECT lease_id FROM queen.ack_leases($2::uuid[]) WHERE messages = 0 AND ${LOCK_TIMEOUT}`;
 
 export const RENEW = `SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases($2::uuid[], $3)
@@ -52,7 +52,7 @@ export function readyQueues(rows: string[][]): string[] {
   return Array.from(elements, ([plain, quoted]) => quoted?.replace(/\\(.)/gs, "$1") ?? plain);
 }
 
-export const DEFAULTS = `SELECT queen.defaults()::text WHERE ${LOCK_TIMEOUT}`;
+export const EXTENSION_VERSION = `SELECT extversion FROM pg_extension WHERE extname = 'queen' AND ${LOCK_TIMEOUT}`;
 
 export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
 
@@ -79,7 +79,7 @@ export const COUNT_BLOCKED_KEYS = `SELECT queen.count_blocked_keys($2, $3) WHERE
 
 export const MAY_COUNT = `SELECT split_part(signature, '(', 1)
   FROM unnest(ARRAY['backlog(text, text)', 'job_counts(text, text)', 'count_jobs(jsonb, int, boolean)']) signature
-  WHERE has_function_privilege(to_regprocedure('queen.' || signature), 'execute') AND ${LOCK_TIMEOUT}`;
+  WHERE has_function_privilege('queen.' || signature, 'execute') AND ${LOCK_TIMEOUT}`;
 
 export const COUNT_WAITING = `SELECT q, c.pending FROM unnest($2::text[]) q, queen.backlog(q, $3) c
   WHERE c.pending > 0 AND ${LOCK_TIMEOUT}`;

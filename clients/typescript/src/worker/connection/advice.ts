@@ -9,7 +9,7 @@ export type Role = "queen_admin" | "queen_consumer" | "queen_producer";
 export const INSUFFICIENT_PRIVILEGE = "42501";
 
 const ADVICE: Record<string, string> = {
-  "3F000": "Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')",
+  "3F000": "Add queen to this database: CREATE EXTENSION queen",
   "42883": "This library needs a newer queen: ALTER EXTENSION queen UPDATE",
 };
 
@@ -20,9 +20,9 @@ export function missingGrant(error: unknown): string | undefined {
   return hint?.includes("queen.grant(") ? hint : undefined;
 }
 
-/** Returns whether the login lacks the right to call a function, or an older queen or a router lacks or refuses it. */
-export function isNotCallable(error: unknown): boolean {
-  return [INSUFFICIENT_PRIVILEGE, "42883", "0A000"].includes(sqlState(error) ?? "") && !missingGrant(error);
+/** Returns whether the login lacks the right to call a function, as one with grants for single functions may. */
+export function mayNotCall(error: unknown): boolean {
+  return sqlState(error) === INSUFFICIENT_PRIVILEGE && !missingGrant(error);
 }
 
 function adviceFor(error: unknown, role: Role): string | undefined {

@@ -58,12 +58,6 @@ export function isLasting(error: unknown): boolean {
   return state !== undefined && !PASSING_CLASSES.test(state) && !loginErrors.has(error as object);
 }
 
-/** Returns whether a router has answered that it cannot reach a shard. Statements for other queues may work. */
-export function isShardLost(error: unknown): boolean {
-  const state = sqlState(error);
-  return state === "08001" || state === "08006";
-}
-
 export function isLocked(error: unknown): boolean {
   return sqlState(error) === "55P03";
 }
@@ -202,7 +196,7 @@ export class Connection {
       // The server has become a standby, or a pooler has chosen a session with other defaults.
       const hasOtherDefaults = state === "25006" || state === "40001";
       this.#needsBegin ||= hasOtherDefaults;
-      const isBroken = state === undefined || (/^(08|57P)/.test(state) && !isShardLost(error));
+      const isBroken = state === undefined || /^(08|57P)/.test(state);
       if (hasOtherDefaults || isBroken) this.#cut(client);
       throw error;
     }

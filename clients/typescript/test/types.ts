@@ -1,9 +1,10 @@
-// Uses of the types that have compiled with a release. The build of the tests checks them, and nothing runs them.
+// What the types accept and refuse. The build of the tests checks this, and nothing runs it.
 
 import type { CronOptions, Database, EnqueueOptions, EventContext, EventHandler, FlowOptions } from "queen-jobs";
-import { type HandlerOptions, type JobFunction, job, Subscriber } from "queen-jobs";
+import { type HandlerOptions, job, once, type RunningBatch, type RunningEvent, Subscriber } from "queen-jobs";
 import { deliver } from "queen-jobs/testing";
 import { z } from "zod";
+import type { pool } from "./support.js";
 
 type Members = Record<string, unknown>;
 type Types<Event> = string | readonly string[] | HandlerOptions<Event>;
@@ -14,28 +15,14 @@ const database = a<Database>();
 const subscriber = a<Subscriber>();
 const mail = job<{ to: string }>({ queue: "q", name: "mail" });
 
-// Since 0.4.0
-
-export class Logging extends Subscriber {
-  override on<Event = Members>(type: Types<Event>, handler: EventHandler<Event>): this {
-    return super.on<Event>(type, (event, context) => handler(event, context));
-  }
-  override onBatch<Event = Members>(options: BatchOptions<Event>, handler: EventHandler<Event[]>): this {
-    return super.onBatch(options, handler);
-  }
-}
-
 subscriber.on(...a<Parameters<Subscriber["on"]>>());
 subscriber.onBatch(...a<Parameters<Subscriber["onBatch"]>>());
 subscriber satisfies { on(type: string, handler: EventHandler<Members>): unknown };
 subscriber.on("a", (event: { n: number }, context: EventContext) => [event.n, context.key]);
 a<EventHandler<unknown>>() satisfies Parameters<Subscriber["on"]>[1];
-a<JobFunction<{ to: string }>>() satisfies Parameters<typeof mail.handle>[0];
 a<Parameters<typeof mail.enqueue>[2]>() satisfies EnqueueOptions | undefined;
 a<Parameters<typeof mail.openFlow>[2]>() satisfies FlowOptions | undefined;
 a<Parameters<typeof mail.cron>[2]>() satisfies CronOptions | undefined;
-a<Parameters<typeof deliver>[2]>()?.key satisfies string | undefined;
-mail.enqueue = async (_database, { to }, options?: EnqueueOptions) => options?.key ?? to;
 mail.enqueue = async (_database, { to }, options) => String(options?.key ?? to);
 // @ts-expect-error: the schema does not give this member.
 subscriber.on({ type: "a", schema: z.object({ n: z.number() }) }, (event: { n: number; m: number }) => event.m);
@@ -45,11 +32,6 @@ mail.handle((payload: { to: string; from: string }) => payload.from);
 mail.enqueue(database, { to: "" }, { key: true });
 // @ts-expect-error: nor is this.
 deliver(subscriber, {}, { key: {} });
-
-// Since 0.5.0
-
-import { once, type RunningBatch, type RunningEvent } from "queen-jobs";
-import type { pool } from "./support.js";
 
 export class Tracing extends Subscriber {
   override on<Event = Members>(type: Types<Event>, handler: EventHandler<Event, RunningEvent>): this {
@@ -67,7 +49,7 @@ subscriber.onBatch({ type: "a", size: 2 }, once(a<typeof pool>(), (events, _tx, 
 mail.handle(once(a<typeof pool>(), ({ to }, _tx, context) => [to, context.scheduledFor]));
 ((_events, { batch }) => batch.map((one) => one.key)) satisfies Parameters<Subscriber["onBatch"]>[1];
 a<Parameters<Parameters<Subscriber["on"]>[1]>[1]>() satisfies RunningEvent;
-({ key: 7 }) satisfies Parameters<typeof mail.enqueue>[2];
+({ key: 7 }) satisfies EnqueueOptions;
 ({ key: (payload) => payload.to }) satisfies Parameters<typeof mail.enqueueMany>[2];
 mail.enqueue(database, { to: "" }, { key: 7n });
 // @ts-expect-error: only the handler of batches gets this context.
