@@ -17,6 +17,8 @@ export const api = new URL("..", folder)
 export const queuePath = (queue: string) => `api/v1/resources/queues/${encodeURIComponent(queue)}`
 export const groupPath = (queue: string, group: string) => `api/v1/consumer-groups/${encodeURIComponent(group)}/queues/${encodeURIComponent(queue)}`
 export const jobPath = (queue: string, id: string) => `api/v1/jobs/${encodeURIComponent(queue)}/${encodeURIComponent(id)}`
+/** Without the parameter, a new queue would get the values of Queen MQ. */
+export const PUSH_PATH = "api/v1/push?preset=recommended"
 
 export function viewOf(address: URL, root = folder): View {
     const page = address.pathname.startsWith(root.pathname) ? address.pathname.slice(root.pathname.length) : ""

@@ -2795,7 +2795,6 @@ export interface LiveStatus {
             | "unsealed_flow"
             | "keys_blocked"
             | "discard_approval"
-            | "shard_unreachable"
         severity: "critical" | "warning" | "info"
         harm?: number | null
         endsAt?: string | null
@@ -2814,7 +2813,6 @@ export interface LiveStatus {
         lateKeys?: number
         keysText?: string | null
         fewKeysLate?: boolean
-        shard?: number
         waiting?: number
         requestId?: string
         queue?: string | null

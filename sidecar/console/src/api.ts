@@ -1,6 +1,6 @@
 // All routes that the console uses. Their types come from the OpenAPI document, by the id of the operation.
 import { signal } from "@preact/signals"
-import { api, groupPath, jobPath, queuePath } from "./address.ts"
+import { PUSH_PATH, api, groupPath, jobPath, queuePath } from "./address.ts"
 import type { Api, SeekPreview } from "./api-types.ts"
 import { parseKeeping, pushBody, withJson } from "./json.ts"
 import { withPayloadPath } from "./payload-filter.ts"
@@ -74,9 +74,6 @@ export const token = signal(sessionStorage.getItem("token"))
 /** The server has refused the last request because of a missing or expired token. */
 export const signInNeeded = signal(false)
 
-/** The numbers of the shards that answers have lacked since the last complete status, or null. */
-export const missingShards = signal<string | null>(null)
-
 export function setToken(value: string | null) {
     token.value = value
     if (value) sessionStorage.setItem("token", value)
@@ -113,10 +110,7 @@ export async function send(path: string, init: RequestInit = {}): Promise<Respon
     } catch {
         throw new RequestError(0, "The server does not answer.")
     }
-    const isAnswered = response.ok || response.status === 304
-    const missing = response.headers.get("X-Queen-Missing-Shards")
-    if (missing || (isAnswered && path.startsWith("api/v1/status/now"))) missingShards.value = missing
-    if (isAnswered) return response
+    if (response.ok || response.status === 304) return response
     // The API never redirects, so that is a proxy which asks for a sign-in.
     const status = response.type === "opaqueredirect" ? 401 : response.status
     // The user may have entered a new token since this request was sent.
@@ -274,7 +268,7 @@ export async function getSchedules(queue?: string, after?: string) {
 export const runSchedule = ({ queue, name }: Schedule) => post(`api/v1/schedules/${encodeURIComponent(queue)}/${encodeURIComponent(name)}/run`, "")
 
 export const push = async (message: Push) =>
-    (await post<"push">("api/v1/push", pushBody(message)))[0]!
+    (await post<"push">(PUSH_PATH, pushBody(message)))[0]!
 
 /** The JSON Schema of a queue's option in the OpenAPI document. */
 export interface OptionSchema {

@@ -1,5 +1,5 @@
 // The same action as text for a terminal, for curl and for SQL.
-import { api, groupPath, jobPath, queuePath } from "./address.ts"
+import { PUSH_PATH, api, groupPath, jobPath, queuePath } from "./address.ts"
 import type { JobAddress, PlanRequest, Position, Push, QueueOptions, Selection } from "./api.ts"
 import type { BulkAction, JobSelection } from "./job-api.ts"
 import { pushBody } from "./json.ts"
@@ -69,7 +69,7 @@ export const pushCommands = (message: Push): Commands => [
         + (message.partition ? `, partition => ${sql(message.partition)}` : "")
         + (message.transactionId ? `, transaction_id => ${sql(message.transactionId)}` : "")
         + (message.headers ? `, headers => ${sql(message.headers)}` : "") + ");"],
-    ["curl", curl("api/v1/push", pushBody(message))],
+    ["curl", curl(PUSH_PATH, pushBody(message))],
 ]
 
 /** Commands that receive a message of a queue as a new consumer group, and complete it at once. */

@@ -22,27 +22,16 @@ export function unlessMissing(error: unknown): null {
     throw error
 }
 
-/** A router refuses the filter without a queue. It still has the plain lists, which lack arguments and waiting jobs. */
-const needsPlainList = (error: unknown, filter: JobFilter) => error instanceof RequestError && error.status === 400
-    && Object.entries(filter).every(([name, value]) => !value || name === "state" || name === "consumerGroup")
-
 /** Each job of a list can have a traceback of 16 kB. */
 const JOBS = 50
 export const getJobs = (filter: JobFilter, after?: string) =>
-    get<"listMatchingJobs">("api/v1/jobs/matching", { ...filter, after, limit: JOBS, redacted: true }).catch(error => {
-        if (!needsPlainList(error, filter) || !filter.state || filter.state === "waiting") throw error
-        return get<"listJobs">("api/v1/jobs", { state: filter.state, group: filter.consumerGroup, after, limit: JOBS, redacted: true })
-    })
+    get<"listMatchingJobs">("api/v1/jobs/matching", { ...filter, after, limit: JOBS, redacted: true })
 const NEXT_EVENTS = 500
 /** Returns the first stored events of a key that a group has not finished. */
 export const getNextEvents = async (key: KeyInGroup) =>
     (await get<"listMatchingJobs">("api/v1/jobs/matching", { ...key, limit: NEXT_EVENTS, redacted: true })).jobs.filter(job => job.offset !== null)
-export const getJobCounts = (filter: JobFilter): Promise<Partial<Responses["countMatchingJobs"]>> =>
-    get<"countMatchingJobs">("api/v1/jobs/matching/counts", { ...filter, redacted: true }).catch(async error => {
-        if (!needsPlainList(error, filter)) throw error
-        const counts = await get<"countJobs">("api/v1/jobs/counts", { group: filter.consumerGroup })
-        return { ...counts, isComplete: counts.scheduled < counts.countedUpTo }
-    })
+export const getJobCounts = (filter: JobFilter) =>
+    get<"countMatchingJobs">("api/v1/jobs/matching/counts", { ...filter, redacted: true })
 /** Compares with redacted payloads like the list, otherwise it could change jobs that the list has not shown. */
 export const changeJobs = (action: BulkAction, filter: JobSelection, options: { dryRun?: boolean; reason?: string }) =>
     post<"cancelMatchingJobs">(`api/v1/jobs/matching/${action}`, JSON.stringify({ filter, ...options, redacted: true }))

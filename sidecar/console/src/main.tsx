@@ -2,7 +2,7 @@ import { computed } from "@preact/signals"
 import { render } from "preact"
 import { useEffect, useRef, useState } from "preact/hooks"
 import { followAddress, view } from "./address.ts"
-import { missingShards, signInNeeded } from "./api.ts"
+import { signInNeeded } from "./api.ts"
 import { number, visible } from "./format.ts"
 import { KEYS, enableKeys, keysEnabled, listenForKeys } from "./keyboard.ts"
 import { entersToken, findMe, hasToken, me, refused, signIn, signOut } from "./me.ts"
@@ -122,7 +122,6 @@ function Notices() {
     const loadedVersion = document.documentElement.dataset.version
     return <>
         {sampleError.value && !signInNeeded.value && <Problem text={sampleError.value.text} since={sampleError.value.since} />}
-        {missingShards.value && <p class="notice" role="status">Lists and totals are incomplete: they lack the queues of shard {missingShards.value}, which cannot be reached.</p>}
         {now && loadedVersion && now.version !== loadedVersion && <p class="notice">The server has a newer console. <button type="button" onClick={() => location.reload()}>Load it</button></p>}
     </>
 }

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
-import { type AuditEvent, type AuditFilter, getEvents, missingShards } from "../api.ts"
+import { type AuditEvent, type AuditFilter, getEvents } from "../api.ts"
 import { count, eventName, groupName, shortId, visible, visibleName } from "../format.ts"
 import { names, person } from "../people.ts"
 import { useList } from "../load.ts"
@@ -63,7 +63,7 @@ function subjectOf({ action, detail }: AuditEvent): unknown[] {
     if (action.startsWith("schedule_")) return [detail?.name, detail?.from !== detail?.to && `${detail?.from} → ${detail?.to}`]
     if (action.startsWith("rights_")) return [detail?.role, [detail?.rights].flat().join(", ")]
     if (action === "subscription_changed") return Object.entries((detail?.changes ?? {}) as Record<string, Change>).map(describeChange)
-    if (action === "defaults_chosen") return [`${detail?.from ?? "original"} → ${detail?.to ?? "original"}`]
+    if (action === "defaults_chosen") return [`${detail?.from ?? "none"} → ${detail?.to ?? "none"}`]
     if (!action.startsWith("jobs_")) return []
     const conditions = Object.entries(detail?.filter ?? {}).filter(([name]) => name !== "queue" && name !== "consumerGroup")
     return [count(Number(detail?.changed), "job"), ...conditions.map(([name, value]) => `${name}: ${value}`)]
@@ -100,7 +100,6 @@ function Download({ filter }: { filter: AuditFilter }) {
                 before = page.next === null ? null : String(page.next)
                 setState(`${count(events.length, "event")} loaded`)
             }
-            if (missingShards.value && !filter.queue) throw new Error("The file would lack the entries of a shard. Name a queue.")
             saveFile("audit.json", JSON.stringify(events, (_, value) => names.value.has(value?.actor) ? { ...value, actorName: names.value.get(value.actor) } : value, 2))
         } catch (error) {
             setState((error as Error).message)

@@ -177,7 +177,6 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
         case "buffer_failed": return { title: "Messages from push maintenance could not be stored", detail: text }
         case "unprotected": return { title: `Dead letters${queue && ` of ${queue}`} are less protected than wanted`, detail: text }
         case "invalid_keys": return { title: "The encryption keys cannot be used", detail: text }
-        case "shard_unreachable": return { title: `Shard ${item.shard} cannot be reached`, detail: "Its queues take and deliver no messages." }
         case "similar_names": return { title: `${item.group ? `Groups of ${queue}` : "Queues"} have names that look alike`, detail: text, action: look }
         case "abandoned_wait": return { title: `${capitalized(groupPhrase(item.group ?? ""))} has waited for ${queue}, but has never popped`, detail: text }
         case "commits_queue_up": return { title: `Pushes to ${queue} wait for each other`, detail: text, action: look }

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks"
-import { RequestError, getFailures } from "../api.ts"
+import { getFailures } from "../api.ts"
 import { count, groupPhrase, number, shortError, visible } from "../format.ts"
 import { changeJobs } from "../job-api.ts"
 import { REASONS, leftText } from "../job-texts.ts"
@@ -14,24 +14,15 @@ import { Due, LastFailure, useOutcome } from "./job.tsx"
 
 type KeyGroup = KeyHistory["groups"][number]
 
-/** An extension before 0.6.0 lacks `current`, and can neither give up nor select dead letters by key. */
-const hasKeyActions = (state: KeyGroup) => state.current !== undefined
-
 function titleOf({ blockedBy, current, waiting }: KeyGroup) {
     if (blockedBy) return "This key is blocked"
     if (current?.state === "retrying") return `${current.ordered ? "This key" : "An event"} waits for a retry`
     return current ? "An event is in progress" : waiting ? "Events wait" : "Dead letters wait for a decision"
 }
 
-/** A router cannot count the dead letters of one key. Its refusal has no code of its own, only this text. */
-function unlessRouter(error: unknown): null {
-    if (error instanceof RequestError && error.status === 400 && error.message.includes("cannot run through a router")) return null
-    throw error
-}
-
 /** Says why a key stands in each group that has not finished it, and offers the actions for this key alone. */
 export function KeyStates({ queue, partition, history, changed }: { queue: string; partition: string; history: KeyHistory; changed: Reload }) {
-    const failures = useLoaded(history.groups.some(hasKeyActions) ? "failures" : null, () => getFailures({ queue, partition }).catch(unlessRouter), 5)
+    const failures = useLoaded(history.groups.length ? "failures" : null, () => getFailures({ queue, partition }), 5)
     const { say, onClick, outcome } = useOutcome(() => Promise.all([changed(), failures.reload()]))
     const [givingUp, setGivingUp] = useState<KeyGroup>()
     const refusal = readOnlyReason()
@@ -53,7 +44,7 @@ export function KeyStates({ queue, partition, history, changed }: { queue: strin
                     <h2>{titleOf(state)} in {groupPhrase(group)}</h2>
                     <div class="actions">
                         {current?.state === "retrying" && <button type="button" disabled={!!refusal} onClick={onClick(() => runNow(group))}>Run now</button>}
-                        {hasKeyActions(state) && waiting > 0 && <button type="button" disabled={!!refusal} onClick={() => setGivingUp(state)}>Give up…</button>}
+                        {waiting > 0 && <button type="button" disabled={!!refusal} onClick={() => setGivingUp(state)}>Give up…</button>}
                         {letters > 0 && <>
                             {!refusal && <Link class="button" to={{ page: "dead-letters", params: { ...params, plan: "1" } }}>Replay…</Link>}
                             <DiscardButton selection={{ filter: keyIn(group) }} done={() => say("The dead letters are discarded.")} />

@@ -16,7 +16,7 @@ async function getLateKeys(queue: string, group: string) {
     return partitions.filter(key => key.behindSeconds > LATE_SECONDS && !blocked.includes(key.partition)).map(key => key.partition)
 }
 
-/** Leads from a problem to its late or blocked keys. The problem itself names only the worst, and none before version 0.6.0. */
+/** Leads from a problem to its late or blocked keys. The problem itself names only the worst. */
 export function TroubledKeys({ of: { kind, queue, group, partition: worst, count, lateKeys } }: { of: Attention }) {
     const isBlocked = kind === "keys_blocked"
     const keys = (isBlocked ? count : lateKeys) ?? 0
