@@ -132,7 +132,7 @@ export function incidentScenarios({ address, assert, person, until }) {
         async "incidents: a second person approves a discard"(browser) {
             sql(declare("refunds"), `SELECT queen.configure('refunds', '{"requireDiscardApproval": true}')`,
                 enqueue("refunds", "refund", 1), failAll("refunds", "no such card", "status => 'dlq'"))
-            const stored = column => sql(`SELECT ${column} FROM queen.dlq_list('refunds', status => 'all')`)
+            const stored = column => sql(`SELECT ${column} FROM queen.dlq_list_v2('refunds', status => 'all')`)
             const ada = await person(browser, PLANNER_TOKEN)
             ada.expectRefusals(403)
             await ada.page.goto(address(`dead-letter?id=${stored("id")}`))

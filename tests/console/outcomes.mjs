@@ -105,21 +105,6 @@ export function outcomeScenarios({ address, assert, person, until }) {
             await ada.leave()
         },
 
-        async "outcomes: retries are listed although a router refuses the filter without a queue"(browser) {
-            const queue = jobQueue("sharded")
-            mail(queue, "ada")
-            fail(queue)
-            const ada = await person(browser, PLANNER_TOKEN)
-            await ada.page.route(/\/jobs\/matching/, route => route.fulfill({ status: 400, json: { error: "the filter must name a queue" } }))
-            await ada.page.goto(address("jobs"))
-            await rowOf(ada, queue).waitFor()
-            await ada.page.getByRole("link", { name: /^Retrying \d/ }).waitFor()
-            await ada.click(ada.page.getByRole("link", { name: "Waiting" }))
-            await ada.see("The filter must name a queue.")
-            ada.expectRefusals(400)
-            await ada.leave()
-        },
-
         async "outcomes: follow a flow to a member's progress and result"(browser) {
             const queue = jobQueue("invoices")
             sql(`SELECT queen.configure('${queue}', '{"deadLetterPayload": "redact", "redactionAllow": ["$.job_type", "$.page"]}')`)

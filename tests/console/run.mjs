@@ -19,7 +19,7 @@ import { fileURLToPath } from "node:url"
 import { blockedKeyScenarios } from "./blocked-keys.mjs"
 import { deadLetterScenarios } from "./dead-letters.mjs"
 import { incidentScenarios } from "./incidents.mjs"
-import { jobScenarios } from "./jobs.mjs"
+import { jobScenarios, sql } from "./jobs.mjs"
 import { lateAnswerScenarios } from "./late-answers.mjs"
 import { outcomeScenarios } from "./outcomes.mjs"
 import { webhookScenarios } from "./webhooks.mjs"
@@ -196,6 +196,8 @@ const scenarios = {
         await ada.click(ada.page.getByRole("link", { name: "Push a test message…" }))
         await ada.click(ada.button("Push message"))
         await ada.see("Stored. No consumer group reads this queue yet.")
+        const recommended = `SELECT options @> '{"retryLimit": 12, "completedRetentionSeconds": 604800}' FROM queen.queues`
+        assert(sql(recommended) === "t", "the console's queue lacks the recommended preset")
         // The page offers a command that receives the message. Run it as a developer would.
         await ada.click(ada.button("curl"))
         const command = await ada.page.locator("code", { hasText: "curl" }).textContent()
@@ -410,7 +412,7 @@ const scenarios = {
         const ada = await person(browser, PLANNER_TOKEN)
         let pushes = 0
         let hasClicked = false
-        await ada.page.route("**/api/v1/push", async route => {
+        await ada.page.route(/\/api\/v1\/push\?/, async route => {
             pushes++
             // Both clicks must come before the response.
             await until(() => hasClicked, "the double click does not end")

@@ -6,7 +6,8 @@ const { PLANNER_TOKEN, READER_TOKEN } = process.env
 
 const notify = (shops, orders, currency = "EUR") =>
     `[notify(tx, f"shop-{shop}", {"type": "OrderPaid", "order": order, "currency": "${currency}"}) for order in ${orders} for shop in ${shops}]`
-const stuck = () => sql(`SELECT (SELECT count(DISTINCT partition) FROM queen.jobs('retrying', 'webhooks')) || ' retrying, '
+const stuck = () => sql(`SELECT (SELECT count(DISTINCT j ->> 'partition')
+    FROM json_array_elements(queen.list_jobs('{"queue": "webhooks", "state": "retrying"}') -> 'jobs') j) || ' retrying, '
     || count(*) || ' blocked' FROM queen.blocked_keys WHERE queue = 'webhooks'`)
 
 export function webhookScenarios({ address, assert, person, until }) {

@@ -1,7 +1,6 @@
 //! `POST /api/v1/ack` and `/ack/batch`: the effect of each status, and the results in the response.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, Value, json};
 
 /// Pushes the messages 1 to `n` into a new queue and pops them. Returns the queue and the messages.
@@ -21,7 +20,6 @@ fn flags(result: &Value) -> (bool, bool, bool, bool, bool) {
 
 #[tokio::test]
 async fn four_status_values_or_none_complete_a_message_and_all_others_fail_it() {
-    defaults::pin_original("retryBackoff");
     let http = shared_sidecar();
     for status in [json!("completed"), json!("success"), json!("acked"), json!("ok"), Value::Null] {
         let (q, messages) = push_and_pop(http, 1, "").await;

@@ -25,20 +25,6 @@ tests:
           - labels: '{alertname="ConsumerGroupBehind", queue="slow", severity="warning"}'
             value: 1
 
-  - name: a shard that stays away raises an alert, and one that fails over does not
-    interval: 1m
-    input_series:
-      - series: 'queen_shard_up{shard="0"}'
-        values: 1 1 1 0 1
-      - series: 'queen_shard_up{shard="1"}'
-        values: 1 0 0 0 0
-    promql_expr_test:
-      - expr: count by (alertname, shard, severity) (ALERTS{alertstate="firing", shard!=""})
-        eval_time: 3m
-        exp_samples:
-          - labels: '{alertname="QueenShardDown", shard="1", severity="critical"}'
-            value: 1
-
   - name: many failing jobs raise one alert, however many sidecars report them
     interval: 1m
     input_series:

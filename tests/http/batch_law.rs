@@ -1,12 +1,11 @@
 //! The law of batches over HTTP. `common/batch_law.rs` states it.
 
-use crate::sidecar;
+use crate::recommended_sidecar;
 use queen_tests::batch_consumer::Reporting;
-use queen_tests::batch_law::{self, Law, Policy};
+use queen_tests::batch_law::{Law, Policy};
 
 async fn assert_law(reporting: Reporting, policies: &[Policy]) {
-    batch_law::pin_defaults();
-    let http = sidecar().await;
+    let http = recommended_sidecar().await;
     let sql = http.sql().await;
     for &policy in policies {
         Law { sql: &sql, http: Some(&http) }.assert_holds(reporting, policy).await;

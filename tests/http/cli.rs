@@ -511,33 +511,6 @@ async fn exit_status_shows_the_kind_of_error() {
 }
 
 #[tokio::test]
-async fn unknown_names_are_warnings_with_the_behaviour_of_0_0_1() {
-    let db = DeadLetterDatabase::create(1, json!({})).await;
-    shared_cluster().psql(&db.database, "SELECT queen.set_compatibility('0.0.1')");
-    let viewer = create_login(&["queen_viewer"]);
-    for (command, list) in [("list", "records"), ("stats", "groups"), ("events", "events")] {
-        let result = db.queen(&viewer, &[command, "--queue", "p", "--json"]);
-        assert_eq!(result.json()[list], json!([]), "{command}");
-        assert!(result.err.contains("warning: there is no queue p"), "{result:?}");
-    }
-    db.queen(&viewer, &["list", "--queue", "q", "--group", "h"]).expect(0);
-    let plan = [&["plan", "--queue", "p"], &REASON_OPTIONS[..]].concat();
-    db.queen(&create_login(&["queen_operator"]), &plan).expect(3);
-}
-
-#[tokio::test]
-async fn events_as_json_are_complete_and_oldest_first_with_the_behaviour_of_0_0_1() {
-    let db = DeadLetterDatabase::create(2, json!({})).await;
-    let ada = create_login(&["queen_operator"]);
-    db.queen(&ada, &["discard", "--queue", "q", "--cause", "test", "--note", "n"]).expect(0);
-    let all = db.queen(&ada, &["events", "--after", "0", "--json"]).json();
-    assert_ne!(db.queen(&ada, &["events", "--json"]).json()["events"], all["events"]);
-    shared_cluster().psql(&db.database, "SELECT queen.set_compatibility('0.0.1')");
-    let all = db.queen(&ada, &["events", "--after", "0", "--json"]).json();
-    assert_eq!(db.queen(&ada, &["events", "--json"]).json(), all);
-}
-
-#[tokio::test]
 async fn a_dead_letter_is_shown_with_its_job_and_the_lines_of_its_traceback() {
     let db = DeadLetterDatabase::create(0, json!({})).await;
     let sql = shared_cluster().client(&db.database).await;

@@ -1,7 +1,6 @@
 //! `POST /api/v1/configure`: defaults, modes and invalid options.
 
 use crate::{shared_sidecar, unique_queue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Value, json};
 
 /// Returns all options with their defaults. Responses have `namespace` and `task` beside these, not among them.
@@ -39,7 +38,6 @@ fn non_default_options() -> Value {
 
 #[tokio::test]
 async fn response_contains_all_options_in_force() {
-    defaults::pin_original("retryLimit");
     let (http, q) = (shared_sidecar(), unique_queue());
     let response = http.post("/api/v1/configure", &json!({ "queue": q })).await.expect(200);
     assert_eq!(response["options"], default_options());
@@ -62,7 +60,6 @@ async fn response_contains_all_options_in_force() {
 
 #[tokio::test]
 async fn merge_keeps_absent_options_null_resets_one_and_replace_resets_all() {
-    defaults::pin_original("retryLimit");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.configure(&q, &non_default_options()).await;
     let mut wanted = non_default_options();

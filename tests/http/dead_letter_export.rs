@@ -34,7 +34,9 @@ async fn the_route_the_command_and_sql_export_the_same_lines() {
     let all = http.get("/api/v1/dlq/export?queue=q").await.text;
     assert_eq!((all.lines().count(), ids(&all).len()), (MANY, MANY));
     assert!(db.queen(&viewer, &["export", "--queue", "q"]).expect(0) == all);
-    assert!(shared_cluster().psql(&db.database, "SELECT line FROM queen.dlq_export('q')").trim_end() == all.trim_end());
+    assert!(
+        shared_cluster().psql(&db.database, "SELECT line FROM queen.dlq_export_v2('q')").trim_end() == all.trim_end()
+    );
     let key = shared_cluster().psql(&db.database, "SELECT partition FROM queen.dlq(max_rows => 1)");
     assert!(db.queen(&viewer, &["export", "--partition", key.trim()]).expect(0) == all);
 

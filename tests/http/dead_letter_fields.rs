@@ -130,18 +130,3 @@ async fn one_flag_says_how_a_payload_is_stored_and_another_how_it_is_returned() 
     wait_until_retention_has_deleted_all(&http).await;
     assert_eq!(flags(&start_with_key("01"), "secret").await, [[true, false, true]; 3]);
 }
-
-#[tokio::test]
-async fn lists_and_metrics_need_no_right_to_the_functions_for_keys() {
-    let http = sidecar().await;
-    let queue = queue_with_dead_letters(&http, &[json!(1)]).await;
-    let revoke =
-        "REVOKE ALL ON FUNCTION queen.dlq_list_v2, queen.dlq_failures_v2, queen.dlq_export_v2, queen.depths_with_keys
-                  FROM queen_sidecar, queen_viewer";
-    http.sql().await.batch_execute(revoke).await.unwrap();
-    for list in ["list", "failures", "export"] {
-        let text = http.get(&format!("/api/v1/dlq/{list}")).await.text;
-        assert!(text.contains(&queue), "{text}");
-    }
-    assert!(http.get("/metrics/prometheus").await.text.contains("queen_group_pending{"));
-}

@@ -2,7 +2,7 @@
 
 use crate::{shared_sidecar, sidecar_with, unique_queue};
 use queen_tests::sidecar::{Method, Response, Sidecar, Value, json};
-use queen_tests::{Client, defaults, shared_cluster};
+use queen_tests::{Client, shared_cluster};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -606,27 +606,13 @@ async fn only_admins_change_approval_retention_and_encryption() {
     configure(GRACE, "replace", json!({"leaseTime": 9})).await.expect(403);
     // Published clients always send all options, so options that do not change must be accepted.
     let same = json!({"requireApproval": true, "retentionSeconds": "60", "encryptionEnabled": false, "leaseTime": 9});
-    let retries = defaults::by_defaults(3, 12);
     for mode in ["merge", "replace"] {
         let options = configure(GRACE, mode, same.clone()).await.expect(200)["options"].clone();
         let kept = (&options["requireApproval"], &options["retentionSeconds"], &options["leaseTime"]);
-        assert_eq!((kept, &options["retryLimit"]), ((&json!(true), &json!(60), &json!(9)), &json!(retries)), "{mode}");
+        assert_eq!((kept, &options["retryLimit"]), ((&json!(true), &json!(60), &json!(9)), &json!(3)), "{mode}");
     }
     let changed = configure(ADA, "merge", json!({"requireApproval": false})).await.expect(200);
     assert_eq!(changed["options"]["requireApproval"], false);
-}
-
-#[tokio::test]
-async fn with_the_behaviour_of_the_first_release_a_retention_period_does_not_turn_retention_on() {
-    defaults::pin_original("retentionEnabled");
-    let http = sidecar_with(&AUTHENTICATION).await;
-    http.sql().await.batch_execute("SELECT queen.set_compatibility('0.0.1')").await.unwrap();
-    // Sending the same period again changes nothing, so it needs no admin.
-    for (token, mode) in [(ADA, "merge"), (GRACE, "merge"), (GRACE, "replace")] {
-        let body = json!({"queue": "q", "mode": mode, "options": {"retentionSeconds": 60}});
-        let answer = request_as(&http, token, Method::POST, "/api/v1/configure", body).await.expect(200);
-        assert_eq!(answer["options"]["retentionEnabled"], false, "{mode}");
-    }
 }
 
 #[tokio::test]
@@ -745,11 +731,10 @@ async fn payload_chars_shortens_the_payloads_of_dead_letters() {
 
 #[tokio::test]
 async fn a_queue_with_the_recommended_defaults_keeps_them_over_http() {
-    defaults::pin_original("retryLimit");
     let http = sidecar_with(&AUTHENTICATION).await;
     let sql = http.sql().await;
-    sql.batch_execute("SELECT queen.push('old', '1')").await.unwrap();
-    sql.batch_execute("SELECT queen.use_defaults('0.4'); SELECT queen.push('new', '1')").await.unwrap();
+    sql.batch_execute(r#"SELECT queen.push_batch_json('[{"queue": "old", "payload": 1}]')"#).await.unwrap();
+    sql.batch_execute("SELECT queen.push('new', '1')").await.unwrap();
     for (queue, retries) in [("old", 3), ("new", 12)] {
         let body = json!({"queue": queue, "mode": "replace", "options": {"leaseTime": 9}});
         let answer = request_as(&http, GRACE, Method::POST, "/api/v1/configure", body).await.expect(200);
@@ -770,9 +755,7 @@ async fn a_queue_with_the_recommended_defaults_keeps_them_over_http() {
 async fn replacing_the_options_without_the_role_admin_chooses_only_the_named_ones() {
     let http = sidecar_with(&AUTHENTICATION).await;
     let sql = http.sql().await;
-    sql.batch_execute(r#"SELECT queen.use_defaults('0.5'); SELECT queen.configure('q', '{"retryLimit": 1}')"#)
-        .await
-        .unwrap();
+    sql.batch_execute(r#"SELECT queen.configure('q', '{"retryLimit": 1}')"#).await.unwrap();
     let body = json!({"queue": "q", "mode": "replace", "options": {"leaseTime": 9}});
     request_as(&http, GRACE, Method::POST, "/api/v1/configure", body).await.expect(200);
     sql.batch_execute(r#"SELECT queen.declare_jobs('q', 'g', '{"attempts": 30}')"#).await.unwrap();

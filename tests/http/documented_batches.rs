@@ -1,8 +1,8 @@
 //! Runs the loops for a batch from the guides for SQL and HTTP.
 
 use queen_tests::session::Session;
+use queen_tests::shared_cluster;
 use queen_tests::sidecar::Sidecar;
-use queen_tests::{defaults, shared_cluster};
 use std::process::{Child, Command};
 
 /// The module that the loops import. Parcels 4 and 7 always fail, and every fifth one fails once.
@@ -27,7 +27,6 @@ impl Drop for Running {
 }
 
 async fn assert_each_parcel_gets_its_own_retries(guide: &str) {
-    defaults::pin(defaults::RECOMMENDED, "an ordered partition counts failures and deliveries");
     let (cluster, database) = (shared_cluster(), shared_cluster().fresh_database().await);
     let (http, session) = (Sidecar::start(cluster, &database), Session::open(cluster, &database).await);
     let setup = r#"CREATE TABLE run (n serial, parcel int);

@@ -2,7 +2,6 @@
 
 use crate::programs::Folder;
 use crate::sidecar;
-use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, Value, json};
 use std::process::Command;
 
@@ -58,8 +57,7 @@ async fn run(http: &Sidecar, folder: &Folder, script: &str) {
 
 /// The script must set `leaseTime`, and push, fail, replay and complete one message.
 async fn assert_tour(folder: &Folder, script: &str) -> Sidecar {
-    defaults::pin(defaults::RECOMMENDED, "a new group starts at");
-    let http = sidecar().await;
+    let http = crate::recommended_sidecar().await;
     let unusual =
         json!({"retryLimit": 7, "maxDeliveries": 9, "concurrency": 5, "dedupWindowSeconds": 5, "owner": "shop"});
     http.configure("orders", &unusual).await;

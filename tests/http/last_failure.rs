@@ -1,8 +1,8 @@
 //! Routes and commands show the last reported failure of a message that was delivered too often, or whose replay has expired.
 
 use crate::cli::{DeadLetterDatabase, REASON_OPTIONS, create_login};
+use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Sidecar, json};
-use queen_tests::{defaults, shared_cluster};
 
 #[tokio::test]
 async fn the_record_the_list_the_export_and_the_command_have_it() {
@@ -38,7 +38,7 @@ async fn each_route_and_command_warns_of_a_replay_after_its_deadline_and_the_err
         SELECT queen.push('q', '1', headers => '{"x-deadline": "2020-01-01T00:00:00Z"}');
         SELECT queen.nack(lease_id, transaction_id, 'card declined', 'dlq') FROM queen.pop('q');
         SELECT queen.configure('q', '{"deadlines": true}')"#;
-    for statement in [defaults::recommended().as_str()].into_iter().chain(setup.lines()) {
+    for statement in setup.lines() {
         shared_cluster().psql(&db.database, statement);
     }
     let (http, login) = (Sidecar::start(shared_cluster(), &db.database), create_login(&["queen_operator"]));

@@ -48,6 +48,7 @@ mod numeric_keys;
 mod odd_payloads;
 mod planned_repairs;
 mod pop;
+mod presets;
 mod programs;
 mod prometheus;
 mod prometheus_server;
@@ -59,6 +60,7 @@ mod released_buffers;
 mod requests;
 mod retry_law;
 mod schedules;
+mod seed_defaults;
 mod server_keepalives;
 mod service_routes;
 mod service_tokens;
@@ -99,16 +101,19 @@ async fn sidecar_with(environment: &[(&str, &str)]) -> Sidecar {
     Sidecar::start_with(shared_cluster(), &database, environment)
 }
 
+/// Like [`sidecar`], in a database whose HTTP queues get the recommended preset.
+async fn recommended_sidecar() -> Sidecar {
+    let http = sidecar().await;
+    http.sql().await.batch_execute("SELECT queen.use_defaults()").await.unwrap();
+    http
+}
+
 /// Returns the sidecar that the tests of a cluster share in turn. Each test uses its own queues: see [`unique_queue`].
 fn shared_sidecar() -> &'static Sidecar {
-    static OF_CLUSTER: Mutex<BTreeMap<(&Path, &str), &Sidecar>> = Mutex::new(BTreeMap::new());
+    static OF_CLUSTER: Mutex<BTreeMap<&Path, &Sidecar>> = Mutex::new(BTreeMap::new());
     let cluster = shared_cluster();
     let start = || &*Box::leak(Box::new(Sidecar::start(cluster, &queen_tests::pool::lasting_database(cluster))));
-    OF_CLUSTER
-        .lock()
-        .unwrap_or_else(|e| e.into_inner())
-        .entry((cluster.socket_dir(), queen_tests::defaults::current()))
-        .or_insert_with(start)
+    OF_CLUSTER.lock().unwrap_or_else(|e| e.into_inner()).entry(cluster.socket_dir()).or_insert_with(start)
 }
 
 /// Returns a queue name that no other test uses.

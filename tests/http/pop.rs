@@ -1,7 +1,6 @@
 //! `GET /api/v1/pop…`: parameters, responses, pops from several queues, and conflation.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, Value, json};
 use std::collections::HashSet;
 
@@ -181,7 +180,7 @@ async fn first_pop_of_a_group_decides_where_the_group_starts() {
         ("subscriptionMode=anything", 1),
         ("subscriptionMode=%20NEW_only%20", 0),
         ("subscriptionMode=new", 0),
-        ("", defaults::by_defaults(0, 1)),
+        ("", 0),
         ("subscriptionMode=all&subscriptionFrom=now", 0),
         ("subscriptionFrom=2000-01-01T00:00:00Z", 1),
         ("subscriptionMode=all&subscriptionFrom=2999-01-01T00:00:00Z", 0),
@@ -238,10 +237,7 @@ async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     let popped = http.pop(&q, "").await;
     http.ack_all(&[(&popped[0], "completed"), (&popped[1], "retry")]).await;
     let again = http.pop(&q, "").await;
-    assert_eq!(
-        (payloads_of(&again), &again[0]["deliveryAttempt"]),
-        (vec![&json!(2)], &json!(defaults::by_defaults(2, 1)))
-    );
+    assert_eq!((payloads_of(&again), &again[0]["deliveryAttempt"]), (vec![&json!(2)], &json!(2)));
     http.ack(&again[0], "completed").await;
     http.push(&q, &[json!(3)]).await;
     assert_eq!(http.pop(&q, "").await[0]["deliveryAttempt"], 1);

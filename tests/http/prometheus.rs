@@ -203,32 +203,6 @@ async fn the_metrics_show_the_work_of_clients_that_use_only_sql() {
 }
 
 #[tokio::test]
-async fn the_metrics_tell_the_defaults_of_the_database() {
-    for (defaults, number) in [(queen_tests::defaults::ORIGINAL, 0), ("0.7", 7)] {
-        let cluster = queen_tests::shared_cluster();
-        let http = Sidecar::start(cluster, &cluster.database_with_defaults(defaults));
-        scrape_until(&http, "/metrics/prometheus", "*/*", &[&format!("\nqueen_defaults_version {number}\n")]).await;
-    }
-}
-
-#[tokio::test]
-async fn call_durations_are_quantiles_only_with_the_behaviour_of_0_0_1() {
-    let http = sidecar().await;
-    http.push("q", &[json!(1)]).await;
-    let sql = http.sql().await;
-    sql.batch_execute("SELECT queen.set_compatibility('0.0.1')").await.unwrap();
-    let gauge = [
-        "# TYPE queen_batch_rtt_milliseconds gauge\n",
-        r#"queen_batch_rtt_milliseconds{op="push",quantile="0.5"} "#,
-        r#"queen_batch_rtt_milliseconds{op="push",quantile="0.99"} "#,
-    ];
-    assert!(!scrape_until(&http, "/metrics/prometheus", "*/*", &gauge).await.contains("rtt_milliseconds_bucket"));
-    sql.batch_execute("SELECT queen.set_compatibility(NULL)").await.unwrap();
-    let histogram = ["queen_batch_rtt_milliseconds_count{op=\"push\"} 1\n"];
-    assert!(!scrape_until(&http, "/metrics/prometheus", "*/*", &histogram).await.contains("quantile="));
-}
-
-#[tokio::test]
 async fn the_first_scrape_waits_for_slow_counts_and_tells_their_age() {
     let http = sidecar().await;
     let sql = http.sql().await;

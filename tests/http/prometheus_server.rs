@@ -105,7 +105,7 @@ async fn prometheus_scrapes_a_busy_sidecar_and_an_alert_fires() {
 #[tokio::test]
 async fn each_query_of_the_dashboard_has_data_with_the_settings_of_the_manual() {
     let cluster = Box::leak(Box::new(queen_tests::Cluster::start()));
-    let http = Sidecar::start(cluster, &cluster.database_with_defaults(queen_tests::defaults::RECOMMENDED));
+    let http = Sidecar::start(cluster, &cluster.fresh_database().await);
     let sql = http.sql().await;
     sql.batch_execute("SELECT queen.push('late', '1', 'ada')").await.unwrap();
     http.ack(&http.pop("late", "consumerGroup=billing").await[0], "failed").await;
@@ -165,7 +165,6 @@ async fn three_customers_in_trouble_are_not_a_group_that_is_behind() {
     let cluster = queen_tests::shared_cluster();
     let database = cluster.fresh_database().await;
     let sql = cluster.client(&database).await;
-    sql.batch_execute(&queen_tests::defaults::recommended()).await.unwrap();
     let setup = r#"
         SELECT queen.configure_group('orders', g, '{"blockOnDeadLetter": true}'), queen.report_worker('w', g, '{orders}')
           FROM unnest('{webhooks, broken, hanging}'::text[]) g;

@@ -1,7 +1,6 @@
 //! `POST /api/v1/push`: valid and invalid requests, and payloads that stay the same byte for byte.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Method, Sidecar, Value, json};
 
 /// Sends a push that must be rejected, and returns its error.
@@ -251,7 +250,6 @@ async fn last_value_of_a_repeated_key_is_used() {
 
 #[tokio::test]
 async fn first_push_creates_the_queue_with_the_defaults_of_queen_mq() {
-    defaults::pin_original("leaseTime");
     let http = shared_sidecar();
     let q = format!("billing{}.invoice.more", unique_queue());
     http.push(&q, &[json!(1)]).await;

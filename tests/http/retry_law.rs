@@ -1,16 +1,15 @@
 //! The law of retries: for a consumer that follows the guides, a message's outcome, runs and pauses depend only on its own
 //! script. Neither the size of its batch matters, nor its neighbours, nor whether its partition is ordered.
 
-use crate::sidecar;
+use crate::recommended_sidecar;
+use queen_tests::Client;
 use queen_tests::sidecar::{Sidecar, Value, json};
-use queen_tests::{Client, defaults};
 use std::collections::HashSet;
 
 const RANDOM_SCRIPTS: usize = 60;
 /// The others succeed, and fill the largest batch.
 const MESSAGES: usize = 280;
 const RETRY_LIMIT: usize = 12;
-const RULE: &str = "an ordered partition counts failures and deliveries";
 /// The queue option `parallel`, and the size of a batch.
 const LAYOUTS: [(&str, i32); 4] = [("none", 1), ("none", 7), ("none", 200), ("all", 7)];
 
@@ -110,13 +109,14 @@ impl Consumer<'_> {
 
     /// Notes the pauses that are scheduled, and ends them. Returns whether there was one.
     async fn skip_pauses(&self, lives: &mut [Life]) -> bool {
-        let pauses = "SELECT transaction_id::int, round(extract(epoch FROM due_at - failed_at) / 3600)::int
-                        FROM queen.jobs('retrying', $1)";
-        let pauses = self.sql.query(pauses, &[&self.queue]).await.unwrap();
+        let pauses = r#"SELECT "transactionId"::int, round(extract(epoch FROM "dueAt" - "failedAt") / 3600)::int
+                          FROM json_to_recordset(queen.list_jobs($1, max_rows => 1000, max_ms => 60000) -> 'jobs')
+                               j("transactionId" text, "dueAt" timestamptz, "failedAt" timestamptz)"#;
+        let filter = json!({"queue": self.queue, "state": "retrying"});
+        let pauses = self.sql.query(pauses, &[&filter]).await.unwrap();
         for row in &pauses {
             lives[row.get::<_, i32>(0) as usize].pauses.push(row.get(1));
         }
-        let filter = json!({"queue": self.queue, "state": "retrying"});
         self.sql.execute("SELECT queen.run_jobs_now($1)", &[&filter]).await.unwrap();
         !pauses.is_empty()
     }
@@ -162,7 +162,7 @@ async fn violations(interface: Interface, seed: u64) -> Vec<Vec<String>> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut scripts: Vec<Script> = (0..RANDOM_SCRIPTS).map(|_| random_script(&mut random)).collect();
     scripts.resize(MESSAGES, vec!["completed"]);
-    let http = sidecar().await;
+    let http = recommended_sidecar().await;
     let (sql, mut found) = (http.sql().await, Vec::new());
     for (parallel, batch) in LAYOUTS {
         let consumer = Consumer { http: &http, sql: &sql, interface, queue: format!("{parallel}-{batch}") };
@@ -175,7 +175,6 @@ async fn violations(interface: Interface, seed: u64) -> Vec<Vec<String>> {
 }
 
 async fn assert_law(interface: Interface) {
-    defaults::pin(defaults::RECOMMENDED, RULE);
     let first = std::env::var("QUEEN_TEST_SEED").map_or(24, |seed| seed.parse().unwrap());
     for seed in first..first + if queen_tests::is_long() { 20 } else { 2 } {
         assert_eq!(violations(interface, seed).await.concat(), [""; 0], "seed {seed}");
@@ -190,17 +189,4 @@ async fn a_message_pays_only_for_its_own_failures_in_sql() {
 #[tokio::test]
 async fn a_message_pays_only_for_its_own_failures_over_http() {
     assert_law(Interface::Http).await;
-}
-
-#[tokio::test]
-async fn with_the_defaults_0_6_only_a_parallel_partition_keeps_the_law() {
-    defaults::pin("0.6", RULE);
-    for interface in [Interface::Sql, Interface::Http] {
-        let counts: Vec<usize> = violations(interface, 24).await.iter().map(Vec::len).collect();
-        println!("{interface:?}: {counts:?} of {MESSAGES} messages differ");
-        assert!(
-            matches!(counts[..], [single, small, large, 0] if 0 < single && single < small.min(large)),
-            "{counts:?}"
-        );
-    }
 }

@@ -1,7 +1,6 @@
 //! What clients of Queen MQ expect of messages over HTTP. `vectors_operate` has the rules for operators.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
-use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, Value, json};
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -68,7 +67,6 @@ async fn leased_messages_are_not_popped_again() {
 
 #[tokio::test]
 async fn new_group_starts_at_the_end() {
-    defaults::pin_original("a new group starts at");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     assert_eq!(http.get(&format!("/api/v1/pop/queue/{q}?consumerGroup=g")).await.status, 204);
@@ -121,7 +119,6 @@ async fn messages_not_completed_before_the_lease_expires_are_delivered_again() {
 
 #[tokio::test]
 async fn failure_of_the_first_message_completes_none_of_its_batch() {
-    defaults::pin_original("retryBackoff");
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     let acked = http.ack_all(&[(&popped[0], "failed"), (&popped[1], "completed"), (&popped[2], "completed")]).await;
@@ -133,7 +130,6 @@ async fn failure_of_the_first_message_completes_none_of_its_batch() {
 
 #[tokio::test]
 async fn failure_completes_only_the_messages_before_it() {
-    defaults::pin_original("retryBackoff");
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     http.ack_all(&[(&popped[0], "completed"), (&popped[1], "failed"), (&popped[2], "completed")]).await;
@@ -142,7 +138,6 @@ async fn failure_completes_only_the_messages_before_it() {
 
 #[tokio::test]
 async fn fourth_failure_files_a_dead_letter() {
-    defaults::pin_original("retryLimit");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1), json!(2)]).await;
     for _ in 0..3 {
@@ -169,7 +164,6 @@ async fn fourth_failure_files_a_dead_letter() {
 
 #[tokio::test]
 async fn status_retry_does_not_count_as_a_failure() {
-    defaults::pin_original("an ordered partition counts failures and deliveries");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     for _ in 0..10 {
@@ -205,7 +199,6 @@ async fn message_without_retries_is_dropped_if_dead_letters_are_off() {
 
 #[tokio::test]
 async fn expired_leases_do_not_count_as_failures() {
-    defaults::pin_original("retryLimit");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     for attempt in 1..=10 {
@@ -263,7 +256,6 @@ async fn ack_of_an_unknown_transaction_id_keeps_the_lease() {
 
 #[tokio::test]
 async fn an_unknown_status_is_a_failure() {
-    defaults::pin_original("retryBackoff");
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     http.ack(&popped[2], "complete").await;
@@ -331,7 +323,6 @@ async fn transaction_without_operations_is_rejected() {
 
 #[tokio::test]
 async fn merge_keeps_the_options_set_by_a_push_and_replace_resets_them() {
-    defaults::pin_original("leaseTime");
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let merged = http.post("/api/v1/configure", &json!({"queue": q})).await.expect(200);

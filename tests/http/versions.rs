@@ -68,7 +68,7 @@ async fn sidecar_waits_for_the_update_from_0_1_0() {
 }
 
 #[tokio::test]
-async fn extension_may_be_newer_than_the_sidecar_but_not_older() {
+async fn a_sidecar_of_another_release_names_what_to_replace() {
     let http = sidecar_with(&[("QUEEN_RUN_REPLAYS", "false")]).await;
     let sql = http.sql().await;
     // Stands in for the library of another release, which accepts its own catalog.
@@ -78,17 +78,14 @@ async fn extension_may_be_newer_than_the_sidecar_but_not_older() {
     sql.execute(set_version, &[&"0.1.0"]).await.unwrap();
     assert_asks_for_update(&http.get("/health").await, "0.1.0");
     sql.execute(set_version, &[&"10.0.0"]).await.unwrap();
-    http.get("/health").await.expect(200);
-}
-
-#[tokio::test]
-async fn defaults_may_be_newer_than_the_sidecar() {
-    let http = sidecar_with(&[]).await;
-    let newer = r#"CREATE OR REPLACE FUNCTION queen.defaults(queue text DEFAULT NULL) RETURNS jsonb
-                   LANGUAGE sql AS $$ SELECT '{"version": "10.0"}'::jsonb $$"#;
-    http.sql().await.batch_execute(newer).await.unwrap();
-    // The sidecar reads the defaults to tell whether a misspelt option would have changed anything.
-    assert_eq!(http.configure("q", &json!({"lease_time": 300})).await["leaseTime"], 300);
+    // A load balancer must keep the sidecar, which still pushes and pops.
+    let (health, advice) = (http.get("/health").await.expect(200), "replace the sidecar with that of version 10.0.0");
+    assert_eq!(health["status"], "degraded");
+    assert!(health["error"].as_str().unwrap().contains(advice), "{health}");
+    wait_for_log(&http, &[advice]).await;
+    sql.batch_execute("ALTER FUNCTION queen.list_jobs RENAME TO later").await.unwrap();
+    let refusal = http.get("/api/v1/jobs/matching").await.expect(503);
+    assert!(refusal["error"].as_str().unwrap().contains(advice), "{refusal}");
 }
 
 #[tokio::test]

@@ -8,8 +8,7 @@
 #
 # Needs network (PyPI, crates.io), python3 with venv, curl, and the installed extension. PG_CONFIG selects PostgreSQL, and
 # QUEEN_PROGRAM the sidecar (default: target/release/queen). Downloads, builds and results are below target/sdk. The tests
-# use their own PostgreSQL cluster, which is removed at the end. With QUEEN_SHARDS=N, the sidecar uses a router with N shards;
-# then tests of transactions over several queues fail if their queues are on different shards.
+# use their own PostgreSQL cluster, which is removed at the end.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 source "$here/../../scripts/cluster.sh"
@@ -60,7 +59,7 @@ serve() {
     # Create the log now, because sed may read it before the sidecar starts.
     : >"$log"
     env -i "DATABASE_URL=host=$folder port=6432 user=suites_login dbname=$database" \
-        QUEEN_BIND_ADDR=127.0.0.1 PORT=0 DEFAULT_SUBSCRIPTION_MODE=new QUEEN_LOG=debug \
+        QUEEN_BIND_ADDR=127.0.0.1 PORT=0 QUEEN_LOG=debug \
         "FILE_BUFFER_DIR=$work/results/$name.buffer" "$@" "$program" serve 2>"$log" &
     pid=$!
     for _ in $(seq 300); do
@@ -131,22 +130,10 @@ convert_cargo_results() {
     ' "$work/results/$1.log" >"$work/results/$1.txt"
 }
 
-# create_database NAME: creates a database with the extension. If QUEEN_SHARDS is set, it is a router, and its shards are other
-# databases.
+# create_database NAME: creates a database with the extension.
 create_database() {
-    local shards=${QUEEN_SHARDS:-0} connections=() n
-    for ((n = 0; n < shards; n++)); do
-        sql -d postgres -c "CREATE DATABASE $1_$n"
-        sql -d "$1_$n" -c "SET client_min_messages = warning; CREATE EXTENSION queen_shards CASCADE" \
-            -c "SELECT queen_shards.set_shard($n, $shards)" -c "ALTER ROLE queen_router LOGIN" >/dev/null
-        connections+=("'host=$folder port=6432 dbname=$1_$n'")
-    done
     sql -d postgres -c "CREATE DATABASE $1"
     sql -d "$1" -c "SET client_min_messages = warning; CREATE EXTENSION queen; GRANT queen_sidecar TO suites_login"
-    if [ "$shards" != 0 ]; then
-        sql -d "$1" -c "CREATE EXTENSION queen_shards" \
-            -c "SELECT queen_shards.set_router(ARRAY[$(IFS=, && echo "${connections[*]}")], 'queen_router')" >/dev/null
-    fi
 }
 
 run_suite() {
