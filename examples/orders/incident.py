@@ -180,7 +180,7 @@ class Incident(Services):
 
     def dead_letter_of(self, account: int) -> object:
         """Return the id of an account's dead letter."""
-        return self.value("SELECT id FROM queen.dlq_list(%s) WHERE partition = %s", QUEUE, str(account))
+        return self.value("SELECT id FROM queen.dlq_list_v2(%s) WHERE partition = %s", QUEUE, str(account))
 
     def wait_for_group(self, group: str) -> None:
         """Wait until a group has handled all that it can."""
@@ -189,7 +189,7 @@ class Incident(Services):
     def report(self, step: str, group: str = "ledger") -> None:
         """Print what a step leaves behind."""
         self.wait_for_group(group)
-        dead = self.value("SELECT count(*) FROM queen.dlq_list(%s, %s)", QUEUE, group)
+        dead = self.value("SELECT count(*) FROM queen.dlq_list_v2(%s, %s)", QUEUE, group)
         query = "SELECT waiting FROM queen.blocked_keys WHERE (queue, consumer_group) = (%s, %s)"
         waiting = [events for (events,) in self.db.execute(query, [QUEUE, group])]
         print(f"{step:32} dead letters: {dead:2}   blocked keys: {len(waiting):2}   waiting events: {sum(waiting):2}")

@@ -12,7 +12,7 @@ BOOK = os.environ.get("BOOK", "ledger")
 # A rebuild refuses to start if events were deleted, as by an erasure. START=oldest accepts that.
 START: Literal["oldest"] | None = "oldest" if os.environ.get("START") == "oldest" else None
 
-# With the recommended defaults, a dead letter blocks the later events of its account.
+# A dead letter blocks the later events of its account.
 ledger = Subscriber("ledger_example", BOOK, rebuild_of=os.environ.get("REBUILD_OF"), start=START)
 
 

@@ -1,6 +1,3 @@
--- This holds for all new queues and all workers of the database.
-SELECT queen.use_defaults('0.7');
-
 -- Each run starts anew. It drops only this schema and this queue.
 DROP SCHEMA IF EXISTS orders_example CASCADE;
 CREATE SCHEMA orders_example;

@@ -34,7 +34,7 @@ SELECT count(DISTINCT usename) FROM pg_stat_activity
 DEAD_LETTERS = """
 SELECT array_agg(concat_ws(' ', consumer_group, payload ->> 'type', payload ->> 'order', error_code)
                  ORDER BY consumer_group, partition, "offset")
-  FROM queen.dlq_list(queue => %s)"""
+  FROM queen.dlq_list_v2(queue => %s)"""
 
 # A replay has the place of its original.
 OUT_OF_ORDER = """

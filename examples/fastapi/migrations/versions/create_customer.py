@@ -12,7 +12,6 @@ def upgrade() -> None:
     if os.environ.get("TEST_WITHOUT_QUEEN") != "1":
         # Needs a superuser, unless the database has the extension already.
         op.execute("CREATE EXTENSION IF NOT EXISTS queen")
-        op.execute("SELECT queen.use_defaults('0.7')")
     op.create_table(
         "customer",
         sa.Column("id", sa.Uuid, primary_key=True),
