@@ -15,7 +15,7 @@ import pytest
 import typing_extensions
 from psycopg.types.json import set_json_dumps
 
-from conftest import ORIGINAL, pin_defaults, running, value, wait_until_settled
+from conftest import running, value, wait_until_settled
 from queen_jobs import Job, Worker, job
 
 CustomerId = NewType("CustomerId", UUID)
@@ -157,7 +157,6 @@ def test_an_unreadable_annotation_affects_only_its_parameter(caplog: pytest.LogC
 async def test_a_worker_converts_and_a_misfit_is_a_dead_letter_at_once(
     database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    pin_defaults(database, ORIGINAL, "a job that no live worker can run")
     seen = []
 
     @job(queue, convert=True)
@@ -165,7 +164,7 @@ async def test_a_worker_converts_and_a_misfit_is_a_dead_letter_at_once(
         seen.append((to, at))
 
     deliver.enqueue_many(database, [{"to": Address("Elm"), "at": at} for at in (NOW, "secret")])
-    async with running(Worker(deliver)):
+    async with running(Worker(deliver, unknown_jobs_wait=0)):
         await wait_until_settled(database, queue)
     assert seen == [(Address("Elm"), NOW)]
     assert value(database, "SELECT array_agg(error_code) FROM queen.dlq(%s)", queue) == ["decode_error"]

@@ -9,7 +9,6 @@ import pytest
 from queen_jobs import Context, Deferred, Fatal, JobError, Retry
 from queen_jobs._events.batch import EventLease
 from queen_jobs._worker.attempt_end import end_of
-from queen_jobs._worker.defaults import Defaults
 from queen_jobs._worker.settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, settle
 
 ROWS = json.loads((Path(__file__).parents[3] / "crates/queen-jobs/vectors/attempt_ends.json").read_text())
@@ -34,9 +33,6 @@ def test_attempts_end_as_in_all_libraries(row) -> None:
         is_under_once="once" in facts,
         has_timed_out=row["state"] == "timed_out" or (row["function"] == "failed" and "goes_on" in facts),
     )
-    defaults = Defaults(
-        undone_completion_fails="undoneCompletionFails" in facts, timeouts_hold_keys="timeoutsHoldKeys" in facts
-    )
     own = {
         "returned": DONE,
         "failed": settle(JobError("no"), context.attempt, retry),
@@ -47,7 +43,7 @@ def test_attempts_end_as_in_all_libraries(row) -> None:
         "stopped": GIVEN_BACK,
         "abandoned": GIVEN_BACK,
     }[row["function"]]
-    end = end_of(row["state"], own, context, defaults, is_ordered="ordered" in facts, goes_on="goes_on" in facts)
+    end = end_of(row["state"], own, context, is_ordered="ordered" in facts, goes_on="goes_on" in facts)
     holds = ["key"] * end.holds_key + ["slot"] * end.holds_slot
     assert (describe(end.ack), end.hooks, holds) == (row["ack"], row["hooks"], row.get("holds", []))
 

@@ -20,7 +20,6 @@ import urllib3
 from queen_jobs import Deferred, Fatal, JobError, Retry
 from queen_jobs._events.outages import Outages
 from queen_jobs._worker.attempt_end import end_of
-from queen_jobs._worker.defaults import Defaults
 from queen_jobs._worker.settlement import Settlement, settle
 
 VECTORS = json.loads((Path(__file__).parents[3] / "crates/queen-jobs/vectors/causes.json").read_text())
@@ -113,7 +112,7 @@ def test_a_long_text_leaves_room_for_the_cause() -> None:
 def test_a_failed_batch_has_the_cause() -> None:
     own = settle(linked([JobError("no rate"), OSError("refused")]), 1, Retry())
     context = Mock(is_batch=True, has_timed_out=False)
-    split = end_of("running", own, context, Defaults(), is_ordered=False, goes_on=False).settlement
+    split = end_of("running", own, context, is_ordered=False, goes_on=False).settlement
     outages = Outages(lambda: 0)
     *_, repeated = [outages.judge(print, own, 1, is_batch=True) for _ in range(10)]
     assert split.splits_batch

@@ -426,16 +426,3 @@ async def test_a_job_needs_only_the_role_of_a_consumer(database: psycopg.Connect
     async with running(Worker(book)):
         await wait_until_settled(database, queue)
     assert value(database, "SELECT count(*) FROM queen.dlq(%s)", queue) == 0
-
-
-def test_the_calls_work_through_a_router(router: psycopg.Connection, queue: str) -> None:
-    ids = task.with_options(queue=queue).enqueue_many(router, [{"n": 1}, {"n": 2}])
-    later = task.with_options(queue=queue, after=60, unique="u", key="ada").enqueue(router, 3)
-    assert [cancel(router, queue, job_id) for job_id in (ids[0], later)] == ["cancelled", "cancelled"]
-    columns = 'message_id, partition_id, "offset", transaction_id, lease_id'
-    [row] = router.execute(f"SELECT {columns} FROM queen.pop(%s, batch => 5)", [queue]).fetchall()
-    assert row[0] == ids[1]
-    context = Context(message=Message._make([*row, *[None] * (len(Message._fields) - len(row))]))
-    context.note(router, "seen")
-    context.complete(router)
-    assert value(router, "SELECT pending + processing FROM queen.queues WHERE queue = %s", queue) == 0

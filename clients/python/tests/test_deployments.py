@@ -11,9 +11,10 @@ from typing import Any
 import psycopg
 import pytest
 
-from conftest import BRIEF_WAIT, URL, running, value, wait_for, wait_until_settled
+from conftest import BRIEF_WAIT, URL, retrying_jobs, running, value, wait_for, wait_until_settled
 from queen_jobs import Retry, StuckError, Worker, current_job, hooks, job, job_state
 from queen_jobs._common import log
+from queen_jobs._common.log import may_log_key
 from queen_jobs.testing import capture
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
@@ -35,6 +36,11 @@ def gate() -> Iterator[threading.Event]:
 def push(database: psycopg.Connection, queue: str, name: str, payload: object) -> None:
     """Enqueue what no function here would."""
     database.execute("SELECT queen.push(%s, %s)", [queue, json.dumps({"job_type": name, "payload": payload})])
+
+
+@pytest.mark.parametrize("vector", json.loads((VECTORS / "logged_keys.json").read_text()), ids=lambda one: one["title"])
+def test_logged_keys_follow_the_vectors(vector: dict[str, Any]) -> None:
+    assert may_log_key(vector["key"]) == vector["shown"]
 
 
 async def test_the_log_names_a_dropped_argument_once_and_cannot_be_forged(
@@ -137,7 +143,7 @@ async def test_a_worker_ends_if_threads_hold_all_places_after_their_time_limit(
     with pytest.raises(StuckError):
         async with asyncio.timeout(60):
             await Worker(hang, concurrency=2, timeout=0.05).run_until(URL, asyncio.Event().wait())
-    assert value(database, "SELECT count(*) FROM queen.jobs('retrying', %s)", queue) == 2
+    assert len(retrying_jobs(database, queue)) == 2
     assert value(database, "SELECT stuck FROM queen.workers WHERE queues = ARRAY[%s::text]", queue) == 2
 
 

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, use_defaults, value
+from conftest import URL, value
 from test_examples import Project, copy_example
 
 SETTINGS = "config/settings.py"
@@ -57,7 +57,7 @@ def plain_server(database: psycopg.Connection) -> Iterator[str]:
 
 def check_that_only_a_real_backend_needs_queen(shop: Project, cause: str) -> None:
     output = shop.run("manage.py", "test")
-    assert all(part in output for part in ("Ran 2 tests", cause, "use_defaults")), output
+    assert all(part in output for part in ("Ran 2 tests", cause, "run: CREATE EXTENSION queen")), output
     assert STOPPED in shop.run("manage.py", "migrate", status=1)
     shop.append(SETTINGS, "del TASKS")
     assert "cannot store jobs" in shop.run("manage.py", "migrate")
@@ -66,7 +66,7 @@ def check_that_only_a_real_backend_needs_queen(shop: Project, cause: str) -> Non
 def test_tests_run_without_the_right_to_create_the_extension(shop: Project) -> None:
     check_that_only_a_real_backend_needs_queen(shop, "permission denied")
     shop.append(SETTINGS, "TASKS = {'default': {'BACKEND': 'queen_jobs.django.Backend'}}")
-    assert "CREATE EXTENSION queen; SELECT queen.use_defaults" in shop.run("manage.py", "queen_worker", status=1)
+    assert "Add queen to this database: CREATE EXTENSION queen" in shop.run("manage.py", "queen_worker", status=1)
 
 
 def test_tests_run_without_the_files_of_the_extension(shop: Project, plain_server: str) -> None:
@@ -132,7 +132,6 @@ class FewApps(Plain):
 def test_a_transactional_test_leaves_the_setup_but_no_jobs(shop: Project) -> None:
     name = shop.database.info.dbname
     shop.database.execute("CREATE EXTENSION queen")
-    use_defaults(shop.database)
     shop.database.execute(f"{SETUP} GRANT queen_admin TO {name}")
     shop.append(SETTINGS, f"DATABASES['default']['TEST'] = {{'NAME': '{name}'}}")
     shop.append("transactional.py", TRANSACTIONAL_TESTS)

@@ -41,8 +41,8 @@ def test_example_programs_run_and_survive_a_restart(page: str, output: list[str]
     check_program(examples(page)[0], output)
 
 
-def test_the_command_can_import_the_programs_of_the_readme(tmp_path: Path, recommended: psycopg.Connection) -> None:
-    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=recommended.info.dbname)}
+def test_the_command_can_import_the_programs_of_the_readme(tmp_path: Path, own_database: psycopg.Connection) -> None:
+    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=own_database.info.dbname)}
     (tmp_path / "hello.py").write_text("".join(examples("README.md")))
     command = [sys.executable, "-m", "queen_jobs", "hello", "--until-empty"]
     result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120)
@@ -50,11 +50,11 @@ def test_the_command_can_import_the_programs_of_the_readme(tmp_path: Path, recom
 
 
 @pytest.mark.parametrize("guide", GUIDES)
-def test_a_guide_shows_what_its_examples_print(guide: str, recommended: psycopg.Connection) -> None:
+def test_a_guide_shows_what_its_examples_print(guide: str, own_database: psycopg.Connection) -> None:
     page = ROOT / f"docs/guides/{guide}.md"
     outputs = re.findall(r"^```python\n[^`]*```\s+```text\n([^`]*)```$", page.read_text(), re.MULTILINE)
     assert len(outputs) == len(examples(page)) > 0
-    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=recommended.info.dbname)}
+    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=own_database.info.dbname)}
     command = [sys.executable, "-c", "".join(examples(page))]
     result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
     assert (result.returncode, result.stdout) == (0, "".join(outputs)), result.stderr
@@ -69,26 +69,26 @@ def test_a_guide_shows_what_its_examples_print(guide: str, recommended: psycopg.
         "UPDATE product SET price = 5 WHERE id = 1; DELETE FROM product WHERE id = 2",
     ],
 )
-def test_captured_changes_lead_to_the_rows_of_the_table(change: str, recommended: psycopg.Connection) -> None:
+def test_captured_changes_lead_to_the_rows_of_the_table(change: str, own_database: psycopg.Connection) -> None:
     page = (ROOT / "docs/guides/change-data-capture.md").read_text()
     trigger, snapshot, _ = re.findall(r"^```sql\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    recommended.execute(trigger)
-    recommended.execute(snapshot)
+    own_database.execute(trigger)
+    own_database.execute(snapshot)
     # Triggers fire in the order of their names, so this one comes first.
-    recommended.execute("""
+    own_database.execute("""
         ALTER TABLE product DROP CONSTRAINT product_pkey, ADD PRIMARY KEY (id) DEFERRABLE;
         CREATE FUNCTION cap() RETURNS trigger LANGUAGE plpgsql
             AS 'BEGIN UPDATE product SET price = 100 WHERE id = NEW.id; RETURN NULL; END';
         CREATE TRIGGER cap AFTER INSERT ON product FOR EACH ROW EXECUTE FUNCTION cap()""")
-    recommended.execute(change)
+    own_database.execute(change)
     prices = {}
     events = "SELECT payload FROM queen.pop('products', 'search', 500, max_partitions => 64) ORDER BY \"offset\""
-    for [event] in recommended.execute(events):
+    for [event] in own_database.execute(events):
         prices[event["row"]["id"]] = event["row"].get("price")
         if event["type"] == "ProductDeleted":
             assert event["row"].keys() == {"id"}
             del prices[event["row"]["id"]]
-    assert prices == dict(recommended.execute("SELECT id, price FROM product").fetchall())
+    assert prices == dict(own_database.execute("SELECT id, price FROM product").fetchall())
 
 
 def test_the_example_of_hooks_runs() -> None:

@@ -18,9 +18,9 @@ import django
 import httpx
 import psycopg
 import pytest
-from psycopg.conninfo import conninfo_to_dict, make_conninfo
+from psycopg.conninfo import conninfo_to_dict
 
-from conftest import BRIEF_WAIT, ORIGINAL, URL, pin_defaults, use_defaults, value
+from conftest import BRIEF_WAIT, URL, create_as_queen_mq, value
 
 ROOT = Path(__file__).parents[3]
 PIP = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
@@ -131,7 +131,7 @@ def copy_example(example: str, parent: Path) -> Path:
 
 @pytest.fixture
 def copy(installed: Path, login: str, tmp_path: Path, database: psycopg.Connection) -> Iterator[Callable[..., Project]]:
-    """Return a function that copies an example, and creates a database, whose defaults the migrations choose."""
+    """Return a function that copies an example, and creates a database."""
     with ExitStack() as stack:
 
         def copy(example: str, template: str = login) -> Project:
@@ -151,7 +151,6 @@ def shop(copy: Callable[..., Project]) -> Project:
     """Return the Django project after its migrations."""
     project = copy("django")
     project.run("manage.py", "migrate")
-    use_defaults(project.database)
     return project
 
 
@@ -239,7 +238,7 @@ def fail():
 def plain(): fail()
 
 @task
-@limits(retry=Retry())
+@limits(retry=Retry(attempts=3))
 def own(): fail()
 
 @task(backend="five")
@@ -247,15 +246,13 @@ def of_backend(): fail()
 """
 
 
-def test_only_tasks_without_retries_get_those_of_the_database(shop: Project) -> None:
+def test_a_task_has_its_own_attempts_or_those_of_its_backend_or_13(shop: Project) -> None:
     shop.append("shop/tasks.py", TASKS_THAT_REPORT)
     shop.append("config/settings.py", "TASKS['five'] = TASKS['default'] | {'OPTIONS': {'RETRY': {'attempts': 5}}}")
-    pin_defaults(shop.database, ORIGINAL, "A queue keeps the defaults with which it was created")
     shop.shell("from shop.tasks import *; plain.enqueue(); own.enqueue(); of_backend.enqueue()")
-    pin_defaults(shop.database, "0.5", "`retriesInherit`")
     shop.run("manage.py", "queen_worker", "--until-empty", "--timeout=inf")
     attempts = sorted(value(shop.database, "SELECT array_agg(email) FROM shop_order"))
-    assert attempts == ["shop.tasks.of_backend 5", "shop.tasks.own 5", "shop.tasks.plain 13"]
+    assert attempts == ["shop.tasks.of_backend 5", "shop.tasks.own 3", "shop.tasks.plain 13"]
     assert value(shop.database, "SELECT queen.configure('default') -> 'maxDeliveries'") >= 20
 
 
@@ -265,7 +262,6 @@ def test_the_migration_creates_the_extension_or_says_who_can(copy: Callable[...,
     shop.environment["DATABASE_URL"] = psycopg.conninfo.make_conninfo(URL, dbname=shop.database.info.dbname)
     shop.run("manage.py", "migrate")
     assert value(shop.database, "SELECT count(*) FROM queen.queues") == 0
-    assert value(shop.database, "SELECT queen.defaults() ->> 'version'")
 
 
 CUT_TASKS = """
@@ -416,29 +412,13 @@ assert job_state(connection, "default", report.using(priority=1).enqueue("urgent
 
 
 def test_djangos_command_can_only_declare(shop: Project) -> None:
-    pin_defaults(shop.database, ORIGINAL, "0; 604800 from some workers")
+    # Without the command's defaults, such a queue would keep finished jobs for ever.
+    create_as_queen_mq(shop.database, "default")
     shop.append("shop/tasks.py", REPORT_TASK)
     shop.append("config/settings.py", REPORT_OPTIONS)
     shop.run("manage.py", "queen_worker", "--declare")
     shop.check_defaults_of_commands("default")
     assert value(shop.database, "SELECT queen.configure('default') -> 'rateLimit'") == 100
-
-
-def test_django_serves_queues_on_two_shards(copy: Callable[..., Project], router: psycopg.Connection) -> None:
-    shop = copy("django")
-    shop.database, shop.environment["DATABASE_URL"] = router, make_conninfo(URL, dbname=router.info.dbname)
-    router.execute("SELECT queen.place('default', 0), queen.place('emails', 1)")
-    shop.append("shop/tasks.py", REPORT_TASK)
-    shop.append("config/settings.py", f"{REPORT_OPTIONS}TASKS['default']['QUEUES'] = ['default', 'emails']")
-    shop.run("manage.py", "queen_worker", "--declare")
-    assert value(router, "SELECT count(*) FROM queen.schedules") == 0
-    waits = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE %s"
-    with shop.start("manage.py", "queen_worker"):
-        shop.wait_for(lambda: value(router, waits, "CALL queen.wait_any%"))
-        shop.shell("from shop.tasks import report; report.enqueue('a'); report.using(queue_name='emails').enqueue('b')")
-        shop.wait_for(lambda: "report a" in shop.log and "report b" in shop.log)
-        shop.wait_until_settled()
-    assert "cannot" not in shop.log
 
 
 def test_django_has_priorities_schedules_and_rates(shop: Project) -> None:
@@ -540,7 +520,6 @@ def test_a_worker_leaves_a_new_task_to_the_worker_that_has_it(shop: Project) -> 
 
 def test_the_backend_has_the_results_that_django_describes(copy: Callable[..., Project], login: str) -> None:
     project = copy("django")
-    use_defaults(project.database)
     shutil.copytree(Path(__file__).parent / "django_api", project.folder / "django_api")
     project.environment["DJANGO_SETTINGS_MODULE"] = "django_api.settings"
     service = project.environment["SERVICE_ROLE"] = f"web_{uuid4().hex}"
@@ -568,7 +547,6 @@ TASKS["default"]["OPTIONS"]["CRON"] = {name: {"cron": crons[name], "task": "shop
 
 def test_a_worker_warns_of_a_fixed_hour_that_is_not_in_djangos_zone(copy: Callable[..., Project]) -> None:
     shop = copy("django")
-    use_defaults(shop.database)
     shop.append("config/settings.py", ZONES)
     shop.append("shop/jobs.py", "from queen_jobs import job\n@job('default', cron='0 3 * * *')\ndef plain(): pass")
     worker = ("manage.py", "queen_worker", "shop.jobs", "--until-empty")

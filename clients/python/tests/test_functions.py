@@ -15,7 +15,8 @@ import psycopg
 import pytest
 
 from conftest import BRIEF_WAIT, URL, running, value, wait_for, wait_until_settled
-from queen_jobs import Deferred, Fatal, Job, JobError, Retry, Worker, current_job, job
+from queen_jobs import Deferred, Fatal, Job, JobError, Retry, Worker, cancel, current_job, job
+from queen_jobs._values.returned import KeptResult
 from queen_jobs._worker.settlement import settle
 
 ONCE = Retry(attempts=1)
@@ -74,6 +75,14 @@ async def test_an_exception_of_any_class_and_text_is_a_failed_attempt(database: 
     async with running(Worker(*jobs, on_dead_letter=lambda *_: fail(0))):
         await wait_until_settled(database, queue)
     assert [error.startswith(EXHAUSTED) for error in errors(database, queue)] == [True] * 8
+
+
+def test_frames_of_all_private_folders_count_as_those_of_the_library() -> None:
+    with pytest.raises(TypeError) as raised:
+        cancel(None, "q", "")
+    error = raised.value.with_traceback(raised.tb.tb_next)
+    assert settle(error, 1, Retry()).traceback.startswith("TypeError")
+    assert "cannot have a value of the type object" in KeptResult.of(object()).problem
 
 
 def test_the_result_names_the_cause() -> None:

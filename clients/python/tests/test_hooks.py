@@ -108,6 +108,30 @@ async def test_a_hook_hears_of_a_job_that_is_given_back(database: psycopg.Connec
     assert [one.outcome for one in ended] == ["given_back"]
 
 
+@pytest.mark.parametrize(
+    ("options", "headers", "continues"),
+    [
+        ({}, {}, False),
+        ({"link_delayed_jobs": False}, {}, True),
+        ({"link_delayed_jobs": False}, {"x-new-trace": "by-defaults"}, False),
+    ],
+    ids=["by default", "turned off", "stored by 0.8.0"],
+)
+async def test_a_job_for_later_begins_a_new_trace(
+    database: psycopg.Connection, queue: str, options: dict[str, bool], headers: dict[str, str], continues: bool
+) -> None:
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    opentelemetry.instrument(provider, **options)
+    task = job(queue, name="task")(lambda: None)
+    task.with_options(after=0.01, headers=headers).enqueue(database)
+    async with running(Worker(task)):
+        await wait_for(lambda: len(exporter.get_finished_spans()) == 2)
+    create, attempt = exporter.get_finished_spans()
+    assert (attempt.context.trace_id == create.context.trace_id) == continues
+    assert attempt.links[0].context.span_id == create.context.span_id
+
+
 async def test_the_first_attempt_continues_the_trace_and_later_ones_link_to_it(
     database: psycopg.Connection, queue: str
 ) -> None:

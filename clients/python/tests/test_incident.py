@@ -26,16 +26,16 @@ def run_incident(database: psycopg.Connection, folder: Path, *arguments: str) ->
     return result
 
 
-def test_ledger_rebuild_and_computed_result_are_equal(recommended: psycopg.Connection, tmp_path: Path) -> None:
-    result = run_incident(recommended, tmp_path)
+def test_ledger_rebuild_and_computed_result_are_equal(own_database: psycopg.Connection, tmp_path: Path) -> None:
+    result = run_incident(own_database, tmp_path)
     assert result.returncode == 0
     assert result.stdout.endswith("right of 50 accounts: 50 in the ledger, 50 rebuilt, 50 in both\n")
     assert f"```text\n{result.stdout}```" in GUIDE
-    assert value(recommended, "SELECT count(*) FROM queen.verify()") == 0
+    assert value(own_database, "SELECT count(*) FROM queen.verify()") == 0
 
 
-def test_without_blocking_the_same_check_fails(recommended: psycopg.Connection, tmp_path: Path) -> None:
-    result = run_incident(recommended, tmp_path, "--no-blocking")
+def test_without_blocking_the_same_check_fails(own_database: psycopg.Connection, tmp_path: Path) -> None:
+    result = run_incident(own_database, tmp_path, "--no-blocking")
     assert (result.returncode, result.stderr) == (1, "some accounts are wrong\n")
     assert f"```text\n{result.stdout.splitlines()[-1]}\n```" in GUIDE
 

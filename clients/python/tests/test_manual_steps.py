@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import ORIGINAL, URL, drain, pin_defaults, value
+from conftest import URL, drain, value
 from once_sources import open_source
 from queen_jobs import Fatal, Retry, Worker, current_job, hooks, job
 from queen_jobs._drivers.base import resolved
@@ -19,9 +19,7 @@ from queen_jobs._once.sources import borrow
 async def test_an_undone_completion_has_a_pause(
     ordered: bool, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
 ) -> None:
-    pin_defaults(database, ORIGINAL, "`undoneCompletionFails`")
-
-    @job(queue, retry=Retry(attempts=1, first_pause=0))
+    @job(queue, retry=Retry(attempts=2, first_pause=0))
     def forgetful() -> None:
         with psycopg.connect(URL) as connection:
             current_job().complete(connection)
@@ -30,26 +28,26 @@ async def test_an_undone_completion_has_a_pause(
 
     forgetful.with_options(key=7).enqueue(database)
     await drain(database, Worker(forgetful, ordered=ordered))
-    assert [(one.job.attempt, one.outcome) for one in attempts] == [(1, "done"), (1, "deferred"), (1, "done")]
+    assert [(one.job.attempt, one.outcome) for one in attempts] == [(1, "done"), (1, "retry"), (2, "done")]
     assert attempts[2].waited >= attempts[0].waited + 0.99
 
 
-async def test_an_undone_completion_uses_an_attempt_with_the_new_defaults(
-    recommended: psycopg.Connection, attempts: list[hooks.Attempt]
+async def test_an_undone_completion_uses_an_attempt(
+    own_database: psycopg.Connection, attempts: list[hooks.Attempt]
 ) -> None:
     @job("q", retry=Retry(attempts=1))
     def task(commits: bool) -> None:
-        with psycopg.connect(make_conninfo(URL, dbname=recommended.info.dbname)) as connection:
+        with psycopg.connect(make_conninfo(URL, dbname=own_database.info.dbname)) as connection:
             current_job().complete(connection)
             if not commits:
                 connection.rollback()
 
     dead = []
-    healthy, forgetful = task.enqueue_many(recommended, [{"commits": True}, {"commits": False}])
-    await drain(recommended, Worker(task, on_dead_letter=lambda context, _: dead.append(context.job_id)))
+    healthy, forgetful = task.enqueue_many(own_database, [{"commits": True}, {"commits": False}])
+    await drain(own_database, Worker(task, on_dead_letter=lambda context, _: dead.append(context.job_id)))
     assert {one.job.job_id: one.outcome for one in attempts} == {healthy: "done", forgetful: "dead"}
     assert dead == [forgetful]
-    assert value(recommended, "SELECT array_agg(error ~ 'did not commit') FROM queen.dlq('q')") == [True]
+    assert value(own_database, "SELECT array_agg(error ~ 'did not commit') FROM queen.dlq('q')") == [True]
 
 
 @pytest.mark.parametrize(
@@ -97,7 +95,7 @@ async def test_replays_keep_the_idempotency_key_and_the_scheduled_time(
         raise Fatal("no")
 
     if not can_ask:
-        monkeypatch.setattr("queen_jobs._worker.replays.ORIGINALS", "SELECT queen.missing_function()")
+        monkeypatch.setattr("queen_jobs._worker.replays.ORIGINALS", "DO 'BEGIN RAISE insufficient_privilege; END'")
     first = bill.with_options(transaction_id="cron:bill:2026-03-01T00:00:00Z").enqueue(database)
     for _ in range(3):
         await drain(database, Worker(bill))

@@ -20,11 +20,11 @@ LONG = "0.12345678901234567890123"
 seen: list[Any] = []
 
 
-def read(annotation: Any, text: str, *, all_annotations: bool = False) -> Any:
+def read(annotation: Any, text: str) -> Any:
     def handle(event: annotation) -> None: ...
 
     texts = NumberTexts()
-    with converting(texts, all_annotations=all_annotations):
+    with converting(texts):
         event = Parameters(handle).convert("event", texts.read(text))
     assert not texts.has_lost_digits
     return event
@@ -104,9 +104,8 @@ def test_sqlmodel_tables_that_are_not_validated_keep_their_floats() -> None:
     class Fee(sqlmodel.SQLModel, table=True):
         amount: Decimal = sqlmodel.Field(primary_key=True)
 
-    assert read(Fee, '{"amount": 19.90}').amount == 19.9
     assert read(model(Fee), '{"amount": {"amount": 19.90}}').amount.amount == 19.9
-    assert repr(read(Fee, '{"amount": 19.90}', all_annotations=True).amount) == "Decimal('19.90')"
+    assert repr(read(Fee, '{"amount": 19.90}').amount) == "Decimal('19.90')"
 
 
 @pytest.mark.parametrize("annotation", [Any, create_model("Embedding", numbers=(list[float], ...))])

@@ -16,7 +16,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from conftest import URL, drain, pin_defaults, running, value, wait_for, wait_until_settled
+from conftest import URL, drain, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, execute, main_or_long, open_source
 from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs._drivers.base import NO_OPERATION, resolved
@@ -215,7 +215,7 @@ async def test_an_early_commit_is_filed_although_the_handler_ignores_its_time_li
 
 
 @pytest.mark.parametrize("kind", SYNC_AND_ASYNC)
-async def test_with_the_defaults_0_6_a_key_does_not_wait_for_a_handler_that_has_timed_out(
+async def test_a_key_does_not_wait_for_a_handler_that_has_timed_out(
     kind: str, database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def body(entry: str, tx: Any) -> None:
@@ -228,7 +228,6 @@ async def test_with_the_defaults_0_6_a_key_does_not_wait_for_a_handler_that_has_
     monkeypatch.setattr("queen_jobs._worker.attempt.ABANDON_TIME", 0.01)
     async with open_source(kind) as source, AsyncExitStack() as cleanup:
         cleanup.callback(has_followed.set)
-        pin_defaults(database, "0.6", "`timeoutsHoldKeys`")
         slow = job(queue, name="slow", retry=NO_RETRY, timeout=0.2)(source.once(body))
         following = job(queue, name="following")(lambda: has_followed.set())
         slow.with_options(key="k").enqueue(database, "late")
@@ -575,18 +574,7 @@ async def test_a_database_without_the_functions_is_explained(database: psycopg.C
             await drain(database, Worker(task))
     finally:
         database.execute("ALTER FUNCTION queen.hidden RENAME TO begin_once")
-    assert "with queen 0.5 or later" in dead_letters(database, queue)[0]
-
-
-async def test_a_router_is_explained(router: psycopg.Connection, attempts: list[hooks.Attempt]) -> None:
-    url = make_conninfo(URL, dbname=router.info.dbname)
-    async with open_source("psycopg pool", url) as source:
-        task = job("q", retry=NO_RETRY)(source.once(book))
-        # For this id, the worker also asks whether the job is a replay.
-        task.with_options(transaction_id="dlq:1").enqueue(router, "a")
-        async with running(Worker(task), url):
-            await wait_for(lambda: attempts)
-    assert "does not work through a router" in attempts[0].reason
+    assert "lacks queen's functions" in dead_letters(database, queue)[0]
 
 
 async def test_wrong_uses_are_explained(database: psycopg.Connection) -> None:

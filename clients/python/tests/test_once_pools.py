@@ -22,7 +22,7 @@ from django.db.backends.signals import connection_created
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import sessionmaker
 
-from conftest import DEFAULTS, URL, drain, pin_defaults, running, value, wait_for, wait_until_settled
+from conftest import URL, drain, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, Source, execute, main_or_long, open_source
 from queen_jobs import Fatal, Subscriber, Worker, cancel, current_job, job, once, publish
 from queen_jobs._drivers.base import resolved
@@ -150,10 +150,7 @@ async def test_two_functions_for_one_pool_share_the_transaction(shares_pool, dat
 
 
 @pytest.mark.parametrize("kind", ["sqlalchemy psycopg engine", "async sqlalchemy asyncpg sessionmaker"])
-@pytest.mark.parametrize("defaults", ["0.5", DEFAULTS])
-async def test_a_commit_after_a_rollback_is_an_early_commit_or_warns(kind, defaults, database, queue, warnings):
-    pin_defaults(database, defaults, "`secondCommitIsFatal`")
-
+async def test_a_commit_after_a_rollback_is_an_early_commit(kind, database, queue):
     async def body(entry: str, tx: Any) -> None:
         await resolved(tx.rollback())
         await book(entry, tx)
@@ -165,10 +162,8 @@ async def test_a_commit_after_a_rollback_is_an_early_commit_or_warns(kind, defau
         task = job(queue, retry=TWICE)(source.once(body))
         task.enqueue_many(database, [{"event": "committed"}, {"event": "undone"}])
         await drain(database, Worker(task))
-    is_fatal = defaults != "0.5"
-    assert booked(database) == ["committed"] * (1 if is_fatal else 2)
-    assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, is_fatal]
-    assert ("each attempt stores" in warnings.text) != is_fatal
+    assert booked(database) == ["committed"]
+    assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, True]
 
 
 async def test_sessions_need_neither_a_default_engine_nor_autobegin(database, queue):
@@ -221,14 +216,10 @@ async def test_a_write_to_another_database_of_django_is_named(warnings, monkeypa
     assert "writes to the database `default`" in warnings.text
 
 
-@pytest.mark.parametrize("defaults", ["0.5", DEFAULTS])
-async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, warnings):
-    pin_defaults(database, defaults, "`forksDropConnections`")
-
+async def test_a_fork_drops_the_connections(database, queue):
     async def body(entry: str, tx: Any) -> None:
         subprocess.run(["true"], check=True)  # noqa: ASYNC221
         subprocess.run(["true"], check=True, preexec_fn=os.getpid)  # noqa: ASYNC221
-        assert "has forked" not in warnings.text
         numbers = [tx.fileno(), unrelated.fileno()]
         for _ in range(2):
             if (child := os.fork()) == 0:
@@ -241,8 +232,7 @@ async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, 
             task = job(queue, retry=NO_RETRY)(source.once(body))
             task.enqueue(database, "a")
             await drain(database, Worker(task))
-    sockets, warned = ("1", 0) if defaults != "0.5" else ("2", 1)
-    assert (booked(database), warnings.text.count("has forked")) == ([sockets] * 2, warned)
+    assert booked(database) == ["1", "1"]
 
 
 async def test_a_refused_tenant_makes_room_and_stays_reported(database, queue, attempts, monkeypatch):
@@ -264,7 +254,7 @@ async def test_a_refused_tenant_makes_room_and_stays_reported(database, queue, a
 @pytest.mark.parametrize("shares_pool", [True, False])
 async def test_a_job_waits_behind_a_function_only_if_that_may_hide_its_pool(shares_pool):
     async with open_source("psycopg pool") as source, open_source("psycopg pool") as other:
-        holder, waiter = Borrower(leaves_connection=False), Borrower(leaves_connection=False)
+        holder, waiter = Borrower(), Borrower()
         with (source if shares_pool else other).given.connection() as connection:
             transaction = transaction_on(connection, is_async=False)
             holder.note_connection(transaction)

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, running, value, wait_for, wait_until_settled
+from conftest import URL, retrying_jobs, running, value, wait_for, wait_until_settled
 from queen_jobs import Fatal, Retry, Worker, cancel, current_job, job, job_state
 from queen_jobs.testing import capture
 
@@ -57,12 +57,11 @@ async def test_an_attempt_that_is_retried_reports_its_error(database: psycopg.Co
         raise KeyError("rate")
 
     invoice.enqueue(database)
-    failure = "SELECT ARRAY[job_type, error, traceback] FROM queen.jobs('retrying', %s)"
     async with running(Worker(invoice)):
-        await wait_for(lambda: value(database, failure, queue))
-    name, error, traceback = value(database, failure, queue)
-    assert (name, error) == ("invoice", "KeyError: 'rate'")
-    assert 'raise KeyError("rate")' in traceback
+        await wait_for(lambda: retrying_jobs(database, queue))
+    [failed] = retrying_jobs(database, queue)
+    assert (failed["jobType"], failed["error"]) == ("invoice", "KeyError: 'rate'")
+    assert 'raise KeyError("rate")' in failed["traceback"]
 
 
 async def test_workers_report_their_leases_and_their_stop(

@@ -11,7 +11,6 @@ from uuid import uuid4
 
 import psycopg
 import pytest
-from psycopg.conninfo import make_conninfo
 
 from conftest import URL, running, wait_for, wait_until_settled
 from queen_jobs import Fatal, JobError, NoResultError, Worker, cancel, current_job, job, job_result
@@ -201,31 +200,6 @@ async def test_progress_shows_while_a_job_runs_and_the_last_one_stays(
         await wait_until_settled(database, queue)
     assert export.result(database, job_id).progress == {"rows": 999}
     assert sum("set_progress" in one for one in statements) == 2
-
-
-async def test_a_lost_shard_holds_up_no_progress_of_others(
-    database: psycopg.Connection, router: psycopg.Connection
-) -> None:
-    all_run, may_end = asyncio.Barrier(3), asyncio.Event()
-
-    async def export() -> None:
-        await all_run.wait()
-        current_job().progress("begun")
-        await may_end.wait()
-
-    lost, healthy = (job(name, name=name)(export) for name in ("lost", "healthy"))
-    router.execute("SELECT queen.place('lost', 0), queen.place('healthy', 1)")
-    lost_id, healthy_id, shard = lost.enqueue(router), healthy.enqueue(router), f"{router.info.dbname}_0"
-    async with running(Worker(lost, healthy, queues=["lost"]), make_conninfo(URL, dbname=router.info.dbname)):
-        await wait_for(lambda: all_run.n_waiting == 2)
-        database.execute(f"ALTER DATABASE {shard} ALLOW_CONNECTIONS false")
-        database.execute("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE datname = %s", [shard])
-        await all_run.wait()
-        await wait_for(lambda: healthy.result(router, healthy_id).progress == "begun")
-        database.execute(f"ALTER DATABASE {shard} ALLOW_CONNECTIONS true")
-        with psycopg.connect(URL, dbname=shard, autocommit=True) as direct:
-            await wait_for(lambda: lost.result(direct, lost_id).progress == "begun")
-        may_end.set()
 
 
 async def test_a_refused_progress_harms_no_job(

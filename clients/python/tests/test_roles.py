@@ -11,12 +11,12 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import ORIGINAL, URL, pin_defaults, running, value, wait_for
+from conftest import URL, create_as_queen_mq, running, value, wait_for
 from queen_jobs import Worker, job
 
 
-def as_role(role: str, url: str = URL) -> str:
-    return make_conninfo(url, options=f"-c role={role}")
+def as_role(role: str) -> str:
+    return make_conninfo(URL, options=f"-c role={role}")
 
 
 @pytest.fixture
@@ -28,20 +28,18 @@ def role(database: psycopg.Connection) -> Iterator[str]:
     database.execute(f"DROP ROLE {name}")
 
 
-def declare(
-    folder: Path, queue: str, role: str, cron: str = "@daily", url: str = URL
-) -> subprocess.CompletedProcess[str]:
+def declare(folder: Path, queue: str, role: str, cron: str = "@daily") -> subprocess.CompletedProcess[str]:
     (folder / "app.py").write_text(
         f"import queen_jobs\n@queen_jobs.job('{queue}', cron='{cron}', rate=(14, 2))\ndef report(): ..."
     )
-    command = [sys.executable, "-m", "queen_jobs", "app", "--declare", "--database", as_role(role, url)]
+    command = [sys.executable, "-m", "queen_jobs", "app", "--declare", "--database", as_role(role)]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
 
 
 def test_declare_sets_up_the_queues_and_starts_nothing(
     database: psycopg.Connection, queue: str, tmp_path: Path
 ) -> None:
-    pin_defaults(database, ORIGINAL, "0; 604800 from some workers")
+    create_as_queen_mq(database, queue)
     result = declare(tmp_path, queue, "queen_admin")
     assert result.returncode == 0, result.stderr
     options = value(database, "SELECT queen.configure(%s)", queue)
@@ -60,16 +58,12 @@ def test_declare_fails_with_a_reason(queue: str, tmp_path: Path, login: str, cro
     assert message in result.stderr
 
 
-def test_declare_only_checks_schedules_through_a_router(router: psycopg.Connection, queue: str, tmp_path: Path) -> None:
-    url = make_conninfo(URL, dbname=router.info.dbname)
-    result = declare(tmp_path, queue, "queen_admin", url=url)
-    assert result.returncode == 0, result.stderr
-    for cron in ("61 * * * *", "@daily Europe/Atlantis", "0 0 30 2 *"):
-        assert "`report` is refused" in declare(tmp_path, queue, "queen_admin", cron, url).stderr, cron
+def test_a_schedule_that_never_runs_is_refused(queue: str, tmp_path: Path) -> None:
+    for cron in ("@daily Europe/Atlantis", "0 0 30 2 *"):
+        assert "`report` is refused" in declare(tmp_path, queue, "queen_admin", cron).stderr, cron
     never = job(queue, name="never", cron="0 0 30 2 *")(lambda: None)
     with pytest.raises(ValueError, match="`never` is refused"):
-        Worker(never, until_empty=True).run(url)
-    assert value(router, "SELECT count(*) FROM queen.schedules") == 0
+        Worker(never, until_empty=True).run(URL)
 
 
 def test_declare_checks_a_schedule_that_is_locked(queue: str, tmp_path: Path) -> None:

@@ -17,10 +17,8 @@ from queen_jobs import Retry, Worker, cancel, job
 from queen_jobs._once.pool import NO_ANSWER, Pool, PoolFacts
 from queen_jobs._once.shortage import Shortage
 from queen_jobs._worker import stalls
-from queen_jobs._worker.defaults import Defaults
 from queen_jobs._worker.stalls import Facts, stalls_of
 
-OLD, NEW = Defaults(), Defaults(once_leaves_connection=True, stalls_fail_probe=True)
 ENDED = PoolFacts(holders=4, ended_holders=4, failure=NO_ANSWER)
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
@@ -31,7 +29,7 @@ SHORTAGES = json.loads((VECTORS / "shortages.json").read_text())
 def describe(stall: stalls.Stall) -> str:
     [kind] = [name.lower() for name, text in vars(stalls).items() if text is stall.template]
     assert stall.is_reported == (kind != "maybe_exhausted")
-    return kind + " spare" * ("use_defaults" in stall.text) + " probe" * stall.fails_probe
+    return kind + " probe" * stall.fails_probe
 
 
 @pytest.mark.parametrize("row", STALLS, ids=lambda row: row["title"])
@@ -44,7 +42,7 @@ def test_the_reason_for_each_state_of_a_pool(row: dict) -> None:
         login_error="no such user" if "login_refused_for" in row else None,
         login_refused_for=row.get("login_refused_for", 0),
     )
-    found = ", ".join(map(describe, stalls_of(facts, OLD if "older_defaults" in given else NEW)))
+    found = ", ".join(map(describe, stalls_of(facts)))
     assert (found or None) == row.get("python", row["stall"])
 
 
@@ -69,12 +67,12 @@ def test_a_pool_forgets_its_failures(age: int, expected: tuple) -> None:
 
 
 def test_only_what_a_restart_fixes_fails_the_probe() -> None:
-    def fails(facts: Facts, defaults: Defaults = NEW) -> bool:
-        return any(stall.fails_probe for stall in stalls_of(facts, defaults))
+    def fails(facts: Facts) -> bool:
+        return any(stall.fails_probe for stall in stalls_of(facts))
 
     refused = Facts(login_error="no such user", login_refused_for=60)
     for facts in (refused, Facts([ENDED])):
-        assert (fails(facts), fails(facts, OLD)) == (True, False)
+        assert fails(facts)
     assert not fails(replace(refused, runs_jobs=True))
     assert not fails(replace(refused, login_refused_for=59))
     assert not fails(Facts([ENDED], reaches_database=False))

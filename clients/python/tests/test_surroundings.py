@@ -56,7 +56,7 @@ async def test_a_time_limit_says_where_the_function_hung(database, queue, is_asy
     async with running(Worker(slow)):
         await wait_until_settled(database, queue)
         answered.set()
-    evidence = value(database, "SELECT l::text FROM queen.dlq_list(%s) l", queue)
+    evidence = value(database, "SELECT l::text FROM queen.dlq_list_v2(%s) l", queue)
     assert ", in ask_carrier" in evidence
     assert "CancelledError" not in evidence
 

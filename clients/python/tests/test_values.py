@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import nullcontext
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -19,7 +20,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import BaseModel, Field
 
-from conftest import ORIGINAL, URL, drain, pin_defaults, value
+from conftest import URL, drain, value
 from queen_jobs import Subscriber, Worker, job, opentelemetry, publish
 from queen_jobs._worker.replays import Original
 from queen_jobs.testing import CapturedEvent, capture, convert_all_annotations, deliver
@@ -126,20 +127,13 @@ class PartlyReadable:
     share: "Fraction | None" = None
 
 
-async def check_that_only_the_new_defaults_convert(
-    kinds: tuple[Any, ...], database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
-) -> None:
-    pin_defaults(database, ORIGINAL, "`convertAllAnnotations`")
+async def check_conversion(kinds: tuple[Any, ...], database: psycopg.Connection) -> None:
     payload = {"all": [{"day": "2030-01-02"}] * len(kinds)}
-    for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", len(kinds))]:
-        [event] = await received(connection, dict[str, tuple[kinds]], [json.dumps(payload)])
-        assert [one.day for one in event["all"]] == [day] * len(kinds)
-        assert warnings.text.count("a worker converts them") == warned
+    [event] = await received(database, dict[str, tuple[kinds]], [json.dumps(payload)])
+    assert [one.day for one in event["all"]] == [date(2030, 1, 2)] * len(kinds)
 
 
-async def test_sqlmodel_tables_are_converted_with_the_new_defaults(
-    database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
-) -> None:
+async def test_sqlmodel_tables_are_converted(database: psycopg.Connection) -> None:
     # The other tests also run with a SQLAlchemy that is too old for this import.
     import sqlmodel
 
@@ -148,22 +142,24 @@ async def test_sqlmodel_tables_are_converted_with_the_new_defaults(
 
         day: date = sqlmodel.Field(primary_key=True)
 
-    await check_that_only_the_new_defaults_convert((Holiday,), database, recommended, warnings)
+    await check_conversion((Holiday,), database)
 
 
-async def test_more_annotations_are_converted_with_the_new_defaults(
-    database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
-) -> None:
-    kinds = (Envelope[date], Dated, PartlyReadable)
-    await check_that_only_the_new_defaults_convert(kinds, database, recommended, warnings)
+async def test_generic_and_partly_readable_dataclasses_are_converted(database: psycopg.Connection) -> None:
+    await check_conversion((Envelope[date], Dated, PartlyReadable), database)
 
-    @job("q", convert=True)
-    def task(event: Dated) -> None:
+
+@pytest.mark.parametrize("block", [nullcontext, convert_all_annotations])
+def test_captured_jobs_and_results_are_converted_like_the_arguments_in_a_worker(block: Any) -> None:
+    @job("q", convert=True, keep_result=True)
+    def task(event: Dated) -> Envelope[date]:
         assert event.day == date.min
+        return Envelope(event.day)
 
-    with capture() as jobs, convert_all_annotations():
-        task.enqueue(jobs.connection, Dated(date.min))
+    with capture() as jobs, block():
+        job_id = task.enqueue(jobs.connection, Dated(date.min))
         assert jobs.run() == 1
+        assert task.result(jobs.connection, job_id).value == Envelope(date.min)
 
 
 @pytest.mark.parametrize("vector", vectors("keys"), ids=lambda vector: vector["title"])

@@ -491,6 +491,6 @@ def test_mistakes_are_errors(queue: str) -> None:
 
 def test_pauses_double_up_to_the_longest_one() -> None:
     retry = Retry(jitter=0)
-    assert [retry.pause(attempt) for attempt in range(1, 12)] == [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]
-    assert retry.pause(10**9) == 300
+    assert [retry.pause(attempt) for attempt in range(1, 15)] == [*(2**n for n in range(12)), 3600, 3600]
+    assert retry.pause(10**9) == 3600
     assert all(1.6 <= Retry().pause(2) <= 2.4 for _ in range(1000))

@@ -7,7 +7,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from conftest import ORIGINAL, URL, pin_defaults, running, value, wait_for, wait_until_settled
+from conftest import URL, create_as_queen_mq, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker, job
 from queen_jobs._worker.connection import DeadlineError, WorkerConnection
 from queen_jobs._worker.statements import SETTLE, TAKE
@@ -123,7 +123,7 @@ async def test_a_queue_whose_pop_fails_rests_while_the_others_go_on(
 
 
 async def test_only_a_worker_that_is_asked_to_deletes_finished_jobs(database: psycopg.Connection, queue: str) -> None:
-    pin_defaults(database, ORIGINAL, "0; 604800 from some workers")
+    create_as_queen_mq(database, queue)
     task = job(queue, name="task")(lambda: None)
     for worker, kept in [
         (Worker(task), 0),

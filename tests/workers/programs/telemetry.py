@@ -15,7 +15,7 @@ def add(file: Path, line: object) -> None:
         lines.write(f"{json.dumps(line)}\n".encode())
 
 
-def write_spans(file: Path, link: bool | None) -> None:
+def write_spans(file: Path) -> None:
     class Writer(SpanProcessor):
         def on_end(self, span: ReadableSpan) -> None:
             links = [str(link.context.trace_id) for link in span.links]
@@ -24,7 +24,7 @@ def write_spans(file: Path, link: bool | None) -> None:
 
     provider = TracerProvider()
     provider.add_span_processor(Writer())
-    queen_jobs.opentelemetry.instrument(provider, link_delayed_jobs=link)
+    queen_jobs.opentelemetry.instrument(provider)
 
 
 def write_reports(file: Path) -> None:

@@ -134,7 +134,7 @@ if __name__ == "__main__":
     if SETTINGS.get("trace"):
         from telemetry import write_spans
 
-        write_spans(FOLDER / "spans", SETTINGS.get("link"))
+        write_spans(FOLDER / "spans")
     if SETTINGS.get("sentry"):
         from telemetry import write_reports
 

@@ -1,6 +1,6 @@
 """Background jobs in PostgreSQL: functions that you enqueue in your own transaction, on the message broker queen."""
 
-from . import _aliases, hooks
+from . import hooks
 from .context import Context, LeaseLostError, current_job
 from .enqueue import cancel, job_state
 from .event_lease import BatchEvent
@@ -46,5 +46,3 @@ __all__ = [
     "seal_flow",
     "wait_job",
 ]
-
-_aliases.install()

@@ -78,7 +78,7 @@ class Context:
     queue: str = ""
     attempt: int = 1
     """The number of this attempt, from 1."""
-    max_attempts: int = 5
+    max_attempts: int = Retry.attempts
     deferrals: int = 0
     """How often the job was deferred."""
     age: float = 0.0

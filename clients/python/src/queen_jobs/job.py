@@ -19,7 +19,7 @@ from ._worker.settlement import Settlement, settle
 from .connections import AsyncConnection, AsyncQuery, Connection, Query
 from .context import Context
 from .enqueue import Options, Priority
-from .policy import UNSET_RETRY, Fatal, Retry
+from .policy import Fatal, Retry
 from .result import JobResult, Reader, Timeout
 
 P = ParamSpec("P")
@@ -356,11 +356,11 @@ def job(
 
     - `name` is stored with each job. By default, it is the function's name. If you rename the function, keep the name,
       so that workers can run the jobs that are waiting.
-    - `retry` says how often a failing job is tried. By default, `queen.use_defaults` decides, or else `Retry()`.
+    - `retry` says how often a failing job is tried. The default is `Retry()`: 13 attempts in about an hour.
     - `timeout` is the longest time of an attempt, as `timedelta` or in seconds. An async function is
       interrupted. Any other sees `should_stop`, and keeps its slot until it returns, also beside the next attempt.
       A command with `--processes` ends both kinds.
-      `None` turns off the limit of `queen.use_defaults`, and `math.inf` also that of the worker.
+      The default is the worker's `timeout`, or else an hour. `None` turns off only that hour, and `math.inf` both.
     - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
       decides: the commands do, and `Worker` does not.
     - `priority` applies unless `with_options` sets another one.
@@ -373,7 +373,7 @@ def job(
     rates = {} if rate is None else {queue: read_rate(rate)}
 
     def decorate(function: Callable[P, R]) -> Job[P, R]:
-        made = Job(function, queue, name or function.__name__, retry or UNSET_RETRY, timeout, convert)
+        made = Job(function, queue, name or function.__name__, retry or Retry(), timeout, convert)
         made.priority, made.rates = priority or "normal", rates
         made.skip_if_unfinished, made.keep_result = skip_if_unfinished, keep_result
         if cron is not None:

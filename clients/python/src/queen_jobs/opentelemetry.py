@@ -12,29 +12,28 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import hooks
 from ._worker.call import TimeLimitError
-from ._worker.defaults import delayed_jobs_are_linked
 from ._worker.heartbeat import LIBRARY
 from .context import Context
 
 NEW_TRACE_HEADER = "x-new-trace"
-BY_DEFAULTS = "by-defaults"
-"""With this value of the header, a producer leaves the choice to the worker, which knows its database's defaults."""
+NEW_TRACE_VALUES = (True, "by-defaults")
+"""Jobs that were stored before 0.9.0 can have the second value."""
 
 _propagator = TraceContextTextMapPropagator()
 _tracer: trace.Tracer = trace.NoOpTracer()
-_links_delayed_jobs: bool | None = None
+_links_delayed_jobs = True
 _attempts: dict[int, trace.Span] = {}
 """The open spans, by the `id` of their contexts."""
 
 
-def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_delayed_jobs: bool | None = None) -> None:
+def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_delayed_jobs: bool = True) -> None:
     """Give each enqueue and each attempt a span. Call this in producers and in workers.
 
-    With `link_delayed_jobs`, a job that this process enqueues for later begins a new trace that links to its producer.
-    By default, it does if the database has `queen.use_defaults`.
+    A job for later begins a new trace that links to its producer. With `link_delayed_jobs=False`, the jobs that this
+    process enqueues continue their producer's trace instead.
     """
     global _tracer, _links_delayed_jobs
-    _links_delayed_jobs = link_delayed_jobs
+    _links_delayed_jobs = link_delayed_jobs is not False
     _tracer = trace.get_tracer("queen_jobs", LIBRARY.split()[1], tracer_provider)
     uninstrument()
     hooks.before_enqueue(_create)
@@ -64,10 +63,8 @@ def _create(job: hooks.NewJob) -> None:
     span = _tracer.start_span(f"create {job.queue}", kind=trace.SpanKind.PRODUCER, attributes=attributes)
     if "traceparent" not in job.headers:
         _propagator.inject(job.headers, trace.set_span_in_context(span))
-    if job.is_delayed and _links_delayed_jobs:
+    if job.is_delayed and _links_delayed_jobs and "traceparent" in job.headers:
         job.headers.setdefault(NEW_TRACE_HEADER, True)
-    elif job.is_delayed and _links_delayed_jobs is None and "traceparent" in job.headers:
-        job.headers.setdefault(NEW_TRACE_HEADER, BY_DEFAULTS)
 
     def end(outcome: UUID | BaseException) -> None:
         if isinstance(outcome, BaseException):
@@ -108,8 +105,7 @@ def _start_attempt(job: Context, start_time: int | None = None) -> trace.Span:
     else:
         attributes["messaging.message.id"] = str(job.job_id)
     # A job that runs tomorrow must not extend the trace of today's request.
-    wish = job.headers.get(NEW_TRACE_HEADER)
-    is_new = wish is True or (wish == BY_DEFAULTS and delayed_jobs_are_linked.is_set())
+    is_new = job.headers.get(NEW_TRACE_HEADER) in NEW_TRACE_VALUES
     continues = job.attempt == 1 and job.deferrals == 0 and not is_new and not job.batch
     return _tracer.start_span(
         f"process {job.queue}",

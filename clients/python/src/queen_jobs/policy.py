@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from datetime import timedelta
 from random import random
-from typing import Any, Final
 
 from ._common.input import seconds
 from ._common.log import warn_once
@@ -56,20 +55,14 @@ class Deferred(JobError):
 class Retry:
     """How often a failing job is tried, and the pauses between the attempts, in seconds.
 
-    The default pauses are 1, 2, 4, 8 seconds and so on, at most 300 seconds. Each pause varies randomly by up to 20 %,
-    so that jobs that failed together are not tried again together.
-
-    With `queen.use_defaults('0.7')`, a worker takes an omitted `attempts` or `max_pause` from its database: 13 attempts
-    and an hour. `current_job().retry` has the result. `dataclasses.replace` passes all members, so it omits none.
+    By default, a job gets 13 attempts in about an hour. The pauses are 1, 2, 4, 8 seconds and so on, at most an hour.
+    Each pause varies randomly by up to 20 %, so that jobs that failed together are not tried again together.
     """
 
-    # Programs pass `vars(retry)` on, so that has only the members.
-    __slots__ = ("__dict__", "__weakref__", "_omitted")
-
-    attempts: int = 5
+    attempts: int = 13
     first_pause: float = 1.0
     factor: float = 2.0
-    max_pause: float = 300.0
+    max_pause: float = 3600.0
     jitter: float = 0.2
 
     def __init__(
@@ -81,39 +74,20 @@ class Retry:
         max_pause: float | timedelta | None = None,
         jitter: float = jitter,
     ) -> None:
-        omitted = tuple(name for name, given in [("attempts", attempts), ("max_pause", max_pause)] if given is None)
         if attempts is None:
             attempts = Retry.attempts
         if max_pause is None:
             max_pause = Retry.max_pause
             if seconds(first_pause) > max_pause:
-                warning = (
-                    "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too. "
-                    "With queen.use_defaults('0.7'), only a pause above an hour is cut"
-                )
+                warning = "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too"
                 warn_once(warning, f"{seconds(first_pause):g}", f"{max_pause:g}")
         if isinstance(jitter, int | float) and not 0 <= jitter <= 1:
             warn_once("a jitter is a share of the pause from 0 to 1, such as 0.2 for 20 %%, but got %s", str(jitter))
         pauses = {"first_pause": seconds(first_pause), "max_pause": seconds(max_pause)}
         vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter)
-        object.__setattr__(self, "_omitted", omitted)
-
-    def __getstate__(self) -> dict[str, object]:
-        # By default, `copy` and `pickle` would assign the slots, which a frozen class refuses.
-        state: Any = super().__getstate__()
-        members, slots = state if isinstance(state, tuple) else (state, {})
-        return {**(members or {}), **slots}
-
-    def __setstate__(self, state: dict[str, object]) -> None:
-        for name, member in state.items():
-            object.__setattr__(self, name, member)
 
     def pause(self, attempt: int) -> float:
         """Return the pause after an attempt, which counts from 1."""
         # A larger power could overflow.
         pause = min(self.first_pause * self.factor ** min(attempt - 1, 64), self.max_pause)
         return min(pause * (1 + self.jitter * (random() * 2 - 1)), self.max_pause)
-
-
-UNSET_RETRY: Final = Retry()
-"""A job that has this very object gets the retries of its worker's database. An equal one is a choice."""

@@ -140,7 +140,7 @@ def read_result(
     if text is not None:
         try:
             number_texts = NumberTexts()
-            with converting(number_texts, all_annotations=False):
+            with converting(number_texts):
                 value = convert(number_texts.read(text))
         except (RecursionError, ValueError) as error:
             problem = str(error)

@@ -11,7 +11,7 @@ from ._events.subscriber import EventWorker, Handler, subscribed_functions
 from ._worker.call import Around
 from ._worker.schedules_and_rates import Rate, read_rate
 from .context import Context
-from .policy import UNSET_RETRY, Retry
+from .policy import Retry
 from .worker import Worker
 
 F = TypeVar("F", bound=Callable[[Any], object])
@@ -39,11 +39,11 @@ class Subscriber:
 
     The group's position is stored under its name, so keep that name. No option changes what other groups get.
 
-    - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. With
-      `queen.use_defaults('0.7')`, a rebuild needs `"oldest"` if events are deleted. A group that exists goes on.
+    - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. A rebuild needs an
+      explicit `"oldest"` if events are deleted. A group that exists goes on.
     - `ordered`: the events of a key come one after the other, also through retries.
     - `block_on_dead_letter`: the later events of a key wait until its dead letter is replayed, repaired or discarded.
-      `None` keeps what the group has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+      `None` keeps what the group has. A new ordered group has it on.
     - `rebuild_of`: a new group gets the repairs of this other group in place of the originals, and skips what that
       group has discarded. It has no effect on a group that exists.
     - `key_concurrency`: without order, how many events of one key are handled at once.
@@ -99,7 +99,7 @@ class Subscriber:
             for name in types:
                 if name in self.handlers or name in self.ignored:
                     raise ValueError(f"the subscriber `{self.group}` handles or ignores the type `{name}` already")
-                handler = Handler(function, self.queue, name, retry or UNSET_RETRY, read_timeout(timeout))
+                handler = Handler(function, self.queue, name, retry or Retry(), read_timeout(timeout))
                 handler.batch, handler.has_chosen_timeout = batch, timeout is not UNSET
                 handler.check_parameters()
                 self.handlers[name] = handler
@@ -130,7 +130,7 @@ class Subscriber:
 
 
 def _optional_settings(block_on_dead_letter: object, rebuild_of: object, start: object) -> dict[str, object]:
-    """Leave out what is not set, because an older queen refuses these names."""
+    """Check these options, and return those that are set, by their names in `queen.declare_events`."""
     if not isinstance(block_on_dead_letter, bool | None):
         raise TypeError(f"`block_on_dead_letter` must be True, False or None, but got {block_on_dead_letter!r}")
     if not isinstance(rebuild_of, str | None) or rebuild_of == "":

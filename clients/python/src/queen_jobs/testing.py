@@ -20,8 +20,6 @@ from ._producer.result import Cancelled, JobState
 from ._producer.unique import warn_of_other_type
 from ._testing.flows import CapturedFlows
 from ._testing.recorder import recorders
-from ._values.decode import converting
-from ._values.number_texts import NumberTexts
 from ._values.returned import call_into
 from ._worker.attempt import final_result
 from .captured_events import CapturedEvent as CapturedEvent
@@ -392,6 +390,5 @@ def use_transaction(connection: Connection | AsyncConnection) -> Iterator[None]:
 
 @contextmanager
 def convert_all_annotations() -> Iterator[None]:
-    """Convert arguments in this block as a worker does whose database has `queen.use_defaults('0.5')`."""
-    with converting(NumberTexts(), all_annotations=True):
-        yield
+    """Do nothing: tests convert as workers do. The README of 0.8.0 shows this call, so it must keep working."""
+    yield

@@ -13,7 +13,6 @@ from typing import Any, Protocol
 from ._common.input import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
 from ._common.log import logger
 from ._worker.call import Around
-from ._worker.defaults import Defaults
 from ._worker.heartbeat import new_name
 from ._worker.main_loop import Loop
 from ._worker.probe import HealthFile, Readiness
@@ -26,14 +25,19 @@ from .job import Job
 MAX_LEASE = 604_800
 """The longest lease that the broker accepts: a week, in seconds."""
 
+DEFAULT_TIMEOUT = 3600.0
+"""The longest time of an attempt, in seconds, unless its job or its worker has chosen one."""
+
+DEFAULT_GRACE = 25.0
+"""In seconds. A stopping worker gives its jobs back before Kubernetes kills it, which is after 30 seconds."""
+
 COMMAND_KEEPS_FINISHED = timedelta(days=7)
 
 
 class JobLookup(Protocol):
     """Finds jobs by name when their messages arrive, for a worker that cannot list them at its start.
 
-    If it has the attribute `names`, the worker tells the others that it can run these jobs. If it has
-    `retry_of_each_job`, a list, that replaces `attempts`.
+    If it has the attribute `names`, the worker tells the others that it can run these jobs.
     """
 
     @property
@@ -51,20 +55,18 @@ class JobLookup(Protocol):
 class Worker:
     """Takes jobs from queues, and runs their functions. All times are seconds or a `timedelta`.
 
-    Unless you pass them, `grace`, `unknown_jobs_wait` and `timeout` are those that `queen.use_defaults` has given the
-    database. Without that call, `grace` is 30 seconds, and the others are off.
-
     - `concurrency`: how many jobs run at once in this process.
     - `queues`: the queues that the worker asks first, in this order, so that an urgent queue can come first. The other
       queues of the jobs follow, and take turns.
     - `group`: the consumer group. Each group runs every job of a queue. By default, all workers share one group.
     - `lease`: after which time other workers get the jobs of this one if its process dies. The worker renews its
       leases, so jobs can take longer.
-    - `grace`: how long running jobs may go on when the worker stops.
+    - `grace`: how long running jobs may go on when the worker stops, by default 25 seconds.
     - `unknown_jobs_wait`: jobs of unknown types, and those whose arguments do not fit, wait so long from their first
-      delivery before they become dead letters. Set it to more than a deployment takes. Unless it is 0, a job also waits
-      while another worker knows its type.
-    - `timeout`: the longest time of an attempt, for the jobs that have none. `None` means no limit. See `job`.
+      delivery before they become dead letters, by default 15 minutes. Set it to more than a deployment takes. Unless it
+      is 0, a job also waits while another worker knows its type.
+    - `timeout`: the longest time of an attempt, for the jobs that have none. It is an hour by default, and `None` means
+      no limit. See `job`.
     - `until_empty`: stop when no job waits or runs. Jobs for later do not count, nor do blocked keys.
     - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container. It
       appears once the worker has read one of its queues, even an empty one.
@@ -134,8 +136,9 @@ class Worker:
             if count > 1:
                 raise ValueError(f"the queue `{queue}` has two schedules with the name `{name}`")
         self.concurrency, self.group, self.ordered = concurrency, group, ordered
-        self.lease, self._grace = math.ceil(seconds(lease)), None if grace is None else seconds(grace)
-        self.defaults, self._has_chosen_timeout = Defaults(), timeout is not UNSET
+        self.lease = math.ceil(seconds(lease))
+        self.grace = DEFAULT_GRACE if grace is None else seconds(grace)
+        self._has_chosen_timeout = timeout is not UNSET
         self.unknown_jobs_wait = None if unknown_jobs_wait is None else seconds(unknown_jobs_wait)
         self.timeout, self.until_empty, self.health_file = read_timeout(timeout), until_empty, health_file
         self.keep_finished = None if keep_finished is None else math.ceil(seconds(keep_finished))
@@ -150,25 +153,14 @@ class Worker:
     @property
     def attempts(self) -> int:
         """The highest number of attempts that a job has."""
-        listed = getattr(self.lookup, "retry_of_each_job", ())
-        looked_up = 1 if self.lookup is None or listed else self.lookup.attempts
-        retries = [*listed, *(job.retry for job in self.jobs.values())]
-        return max([looked_up, *(self.defaults.retry_for(retry).attempts for retry in retries)])
-
-    @property
-    def grace(self) -> float:
-        """The seconds for running jobs at a stop. The database's default is known only after the start."""
-        return self.defaults.grace if self._grace is None else self._grace
-
-    @grace.setter
-    def grace(self, grace: float) -> None:
-        self._grace = grace
+        looked_up = 1 if self.lookup is None else self.lookup.attempts
+        return max([looked_up, *(job.retry.attempts for job in self.jobs.values())])
 
     def time_limit(self, job: Job[..., Any]) -> float | None:
         """Return the seconds that an attempt of this job may take."""
         limit = self.timeout if job.timeout is None else job.timeout
         if limit is None and not (job.has_chosen_timeout or self._has_chosen_timeout):
-            return self.defaults.timeout
+            return DEFAULT_TIMEOUT
         return None if limit == math.inf else limit
 
     @property
@@ -189,7 +181,7 @@ class Worker:
 
         Raises `StuckError` if threads that have passed their time limit hold all worker slots.
         """
-        run_until_signal(partial(self.run_until, database), lambda: self.grace)
+        run_until_signal(partial(self.run_until, database), self.grace)
 
     async def run_until(self, database: str, stop: Awaitable[object]) -> None:
         """Run jobs until `stop` is done, in an event loop of yours. Otherwise as `run`."""

@@ -20,7 +20,9 @@ from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from queen_jobs import JobError, NoResultError, cancel, job, wait_job
+from queen_jobs._worker.call import TimeLimitError
 from queen_jobs.django import Backend, api, open_flow, with_options
+from queen_jobs.django.errors import class_path, read_failure
 from queen_jobs.testing import capture
 
 from . import tasks
@@ -142,6 +144,12 @@ def test_a_value_that_cannot_be_stored_is_a_failure_without_a_retry(kind: str, e
     assert (result.status, result.attempts, result.errors[0].exception_class) == ("FAILED", 1, error)
     assert text in result.errors[0].traceback
     check_times(result)
+
+
+@pytest.mark.parametrize("path", [class_path(TimeLimitError(1)), "queen_jobs.call.TimeLimitError"])
+def test_django_can_import_the_stored_class_of_a_timeout(path: str) -> None:
+    error, _ = read_failure(f"The attempt began at 2030-01-02T00:00:00+00:00 and raised {path}", "too slow")
+    assert error.exception_class is TimeLimitError
 
 
 def test_a_task_that_ends_without_an_exception_of_its_own_has_failed() -> None:

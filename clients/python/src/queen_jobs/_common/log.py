@@ -12,6 +12,9 @@ logger = logging.getLogger("queen_jobs")
 MAX_WARNINGS = 1000
 """After so many different warnings, `warn_once` is silent, because messages could make any number."""
 
+_ID = re.compile(r"(?:[A-Za-z]{1,20}[-_:])?[0-9]{1,9}|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
+"""A UUID, or at most nine digits after an optional word. Longer numbers can be those of phones or cards."""
+
 _warned: set[tuple[str, ...]] = set()
 
 warning_relays: dict[int, Callable[..., None]] = {}
@@ -34,6 +37,11 @@ if is_starting_child():
 def printable(text: str) -> str:
     """Escape control characters, so that the text of a message cannot forge lines of the log."""
     return re.sub(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]", lambda found: ascii(found[0])[1:-1], text)
+
+
+def may_log_key(key: str) -> bool:
+    """Return whether a key is an id. Any other may be personal data. All libraries follow `logged_keys.json`."""
+    return _ID.fullmatch(key) is not None
 
 
 def warn_once(template: str, *names: str) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Collection
 import psycopg
 
 from .._common.log import logger
-from .._worker.connection import NOT_CALLABLE, WorkerConnection, explain, missing_grant
+from .._worker.connection import WorkerConnection, explain, missing_grant
 from .._worker.statements import COUNT_BLOCKED_KEYS
 
 RECOUNT_INTERVAL = 60.0
@@ -57,7 +57,7 @@ class BlockedKeys:
         try:
             [(keys,)] = await connection.fetch(COUNT_BLOCKED_KEYS, {"queue": queue, "group": self._group})
             return int(keys)
-        except NOT_CALLABLE as error:
+        except psycopg.errors.InsufficientPrivilege as error:
             self._can_count = missing_grant(error) is not None
         except psycopg.Error as error:
             logger.info("cannot count the blocked keys of the queue `%s`: %s", queue, explain(error))

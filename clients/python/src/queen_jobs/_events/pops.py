@@ -15,10 +15,7 @@ from .._worker.settler import Settler
 from .._worker.statements import BRIEF_LOCK_TIMEOUT, COMPLETE_AND_TAKE_EVENTS, TAKE_EVENTS
 
 GATHER_TIME = 0.01
-"""The longest pause with the default `gatherEvents`, in seconds."""
-
-HANDLER_TIME = 0.001
-"""Without that default, the seconds that a handler gets to end if its key has more events."""
+"""The longest pause in which a subscriber lets more events arrive, or a handler end, in seconds."""
 
 MAX_STREAM_AGE = 0.1
 """Older events are a backlog, of which some limit lets only a few through. A pause would slow it down."""
@@ -42,8 +39,8 @@ class Next(Enum):
 class Pace:
     """Saves the statement that waits for events, if more are about to come."""
 
-    def __init__(self, changed: asyncio.Event, *, gathers_events: bool) -> None:
-        self._changed, self._gathers_events = changed, gathers_events
+    def __init__(self, changed: asyncio.Event) -> None:
+        self._changed = changed
         self._is_stream = False
         self._has_more = False
         self._after_handler: Next | None = None
@@ -57,7 +54,7 @@ class Pace:
         """Note what a pop has returned."""
         leases = [held.context.events for held in taken if held.context.events]
         are_new = all(held.context.age < MAX_STREAM_AGE for held in taken)
-        self._is_stream = self._gathers_events and are_new and sum(len(one.ids) for one in leases) > 1
+        self._is_stream = are_new and sum(len(one.ids) for one in leases) > 1
         self._has_more = any(one.has_more for one in leases)
 
     def end_pause(self, following: Next) -> None:
@@ -70,7 +67,7 @@ class Pace:
         if self._is_stream or self._has_more:
             # The new handlers begin before the next pop.
             await asyncio.sleep(0)
-            end = time.monotonic() + (GATHER_TIME if self._gathers_events else HANDLER_TIME)
+            end = time.monotonic() + GATHER_TIME
             while self._after_handler is None and (left := end - time.monotonic()) > 0:
                 self._changed.clear()
                 timer = asyncio.get_running_loop().call_later(left, self._changed.set)

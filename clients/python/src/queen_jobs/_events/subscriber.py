@@ -66,6 +66,6 @@ class EventWorker(Worker):
 
     def settings_for(self, queue: str) -> dict[str, object]:
         settings = {**self.declaration, "attempts": self.attempts}
-        if self.defaults.rebuilds_refuse_gaps and "rebuildOf" in settings:
+        if "rebuildOf" in settings:
             settings["refuseGap"] = True
         return settings

@@ -6,11 +6,8 @@ finds them by their server's address.
 
 import os
 import socket
-import sys
-from collections.abc import Callable
 from contextlib import suppress
 
-from .._common.log import warn_once
 from .._drivers.base import Transaction
 
 _guards: set["ForkGuard"] = set()
@@ -19,15 +16,14 @@ _guards: set["ForkGuard"] = set()
 class ForkGuard:
     """A context manager for the time in which a worker runs."""
 
-    def __init__(self, has_connection: Callable[[], bool], *, drops_connections: bool) -> None:
-        self.has_connection, self.drops_connections = has_connection, drops_connections
+    def __init__(self) -> None:
         self.servers: set[object] = set()
         self.known_sockets: set[int] = set()
         """Saves system calls. Clear it regularly, because a new connection can get the number of an old one."""
 
     def note(self, transaction: Transaction) -> None:
         """Note the server of a borrowed connection."""
-        number = transaction.fileno() if self.drops_connections else None
+        number = transaction.fileno()
         if number is not None and number not in self.known_sockets and (server := _peer_of(number)):
             self.servers.add(server)
             self.known_sockets.add(number)
@@ -65,17 +61,5 @@ def _drop_connections() -> None:
                 os.dup2(nothing.fileno(), number, inheritable=False)
 
 
-def _warn() -> None:
-    caller = sys._getframe().f_back
-    # With `preexec_fn`, `subprocess` calls this, too. Its `exec` closes the sockets.
-    if caller and caller.f_globals.get("__name__") == "subprocess":
-        return
-    if any(not guard.drops_connections and guard.has_connection() for guard in _guards.copy()):
-        warn_once(
-            "the process has forked while `once` has a connection. If the worker is killed, the child keeps that "
-            "transaction and its locks. Start children with `spawn`, or call queen.use_defaults('0.7')"
-        )
-
-
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_parent=_warn, after_in_child=_drop_connections)
+    os.register_at_fork(after_in_child=_drop_connections)

@@ -200,9 +200,7 @@ class _Handler:
             if loan.is_cut:
                 run.watched.abandon()
             if transaction.has_committed_another:
-                if run.defaults.second_commit_is_fatal:
-                    raise CommittedEarlyError from error
-                warn_once("`%s` commits `tx` after a rollback, so each attempt stores those changes again", self._name)
+                raise CommittedEarlyError from error
             # asyncpg's error is that of any other timeout.
             if is_pool_exhausted(error) and not isinstance(error, TimeoutError):
                 run.watched.borrower.note_exhaustion()

@@ -121,8 +121,7 @@ def _record_of(adapter: Adapter, pool: object) -> Pool:
 class Borrower:
     """The claim of one transaction to a connection. Its pool counts as hidden until `wait` names it."""
 
-    def __init__(self, *, leaves_connection: bool) -> None:
-        self._leaves_connection = leaves_connection
+    def __init__(self) -> None:
         self._wanted_at, self._failed_at = time.monotonic(), math.inf
         self._error: str | None = None
         self.is_refused = False
@@ -142,7 +141,8 @@ class Borrower:
                 return
             self.leave()
             self.pool, record.size = record, size
-            record.limit = max(1, size - self._leaves_connection) if size else math.inf
+            # One connection stays free, so that handlers can also read through the pool.
+            record.limit = max(1, size - 1) if size else math.inf
             record.admit()
             if record.has_room:
                 record.asking.add(self)

@@ -41,8 +41,6 @@ role_changers: WeakSet[object] = WeakSet()
 class DoneMeanwhileError(Exception):
     """Another transaction has done some of the work, so this one rolls back and begins again."""
 
-    __module__ = "queen_jobs.once_run"
-
 
 class OnceRun:
     """`handler` is that of `Job.once`, and `arguments_of` makes its arguments from a payload.
@@ -60,7 +58,6 @@ class OnceRun:
         watchdog: Watchdog,
     ) -> None:
         self.watched = Watched(held, watchdog)
-        self.defaults = watchdog.defaults
         self._open_transactions = open_transactions
         self.handler, self.limit, self.held, self._arguments_of = handler, limit, held, arguments_of
         self.context = context = held.context
@@ -108,8 +105,8 @@ class OnceRun:
         except Exception as error:
             if sqlstate_of(error) in UNSUPPORTED:
                 raise JobError(
-                    "`once` needs a connection to the worker's database, with queen 0.5 or later "
-                    "(ALTER EXTENSION queen UPDATE). It does not work through a router"
+                    "`once` needs a connection to the worker's database, but that of its source lacks queen's "
+                    "functions. Check the address of its pool"
                 ) from error
             raise
         if self._open_transactions.setdefault(answer["transaction"], self) is not self:

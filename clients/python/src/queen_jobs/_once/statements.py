@@ -51,8 +51,8 @@ ABORTED_TRANSACTION = "25P02"
 OTHER_TRANSACTION = "QN032"
 LEASE_ENDED = "QN033"
 DONE_MEANWHILE = "QN034"
-UNSUPPORTED = ("42883", "3F000", "0A000")
-"""The function or the schema is missing, or a router refuses the call."""
+UNSUPPORTED = ("42883", "3F000")
+"""The function or the schema is missing."""
 
 COMPLETE = """
 SELECT (a.success AND NOT a.noop)::text

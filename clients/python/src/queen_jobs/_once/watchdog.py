@@ -22,7 +22,6 @@ import psycopg
 from .._common.log import Throttle, logger, warn_once
 from .._drivers.base import Transaction
 from .._worker.connection import FULL_POOLER, MAX_PROCESS_ID, is_lasting
-from .._worker.defaults import Defaults
 from .._worker.leases import Held
 from .forks import ForkGuard
 from .pool import Borrower, Pool, PoolFacts
@@ -125,7 +124,7 @@ class Watched:
 
     def __enter__(self) -> None:
         """Begin to watch."""
-        self.borrower = Borrower(leaves_connection=self._watchdog.defaults.once_leaves_connection)
+        self.borrower = Borrower()
         self.wait_for_connection()
         self._watchdog.running.add(self)
 
@@ -142,11 +141,11 @@ class Watched:
 class Watchdog:
     """Watches the transactions of one worker. `give_back` interrupts a job that gets no connection."""
 
-    def __init__(self, connection: Server, defaults: Defaults, give_back: Callable[[Held], None]) -> None:
-        self._connection, self.defaults, self._give_back = connection, defaults, give_back
+    def __init__(self, connection: Server, give_back: Callable[[Held], None]) -> None:
+        self._connection, self._give_back = connection, give_back
         self.running: set[Watched] = set()
         self.used_pools: dict[Pool, float] = {}
-        self.forks = ForkGuard(self._has_connection, drops_connections=defaults.forks_drop_connections)
+        self.forks = ForkGuard()
         self._abandoned: dict[str, _Abandoned] = {}
         self._throttle = Throttle(POOLER_WARNING_INTERVAL)
 
@@ -206,9 +205,6 @@ class Watchdog:
                 pause = CHECK_INTERVAL / TICKS_PER_CHECK
                 for abandoned in left:
                     await self._end_session(abandoned)
-
-    def _has_connection(self) -> bool:
-        return any(watched.transaction for watched in self.running.copy())
 
     def _check_clock(self, watched: Watched) -> None:
         held, now, tick = watched.held, time.monotonic(), CHECK_INTERVAL / TICKS_PER_CHECK

@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from .._worker import settlement
-from .._worker.defaults import Defaults
 from .._worker.settings import WorkerSettings
 from .._worker.settlement import Settlement
 
@@ -46,7 +45,6 @@ class Greeting(NamedTuple):
 
     identity: Identity
     name: str
-    defaults: Defaults
     ordered: Collection[str]
 
 

@@ -18,7 +18,6 @@ from typing import Any, NoReturn, cast
 from .._common.log import CHILD_VARIABLE, logger, warning_relays
 from .._worker.attempt_end import End
 from .._worker.connection import WorkerConnection
-from .._worker.defaults import delayed_jobs_are_linked
 from .._worker.heartbeat import LIBRARY
 from .._worker.leases import Held, Leases
 from .._worker.message import events_of, job_of, set_original
@@ -148,10 +147,7 @@ class _Child:
             )
             self._fail()
             return
-        self._worker = worker
-        worker.defaults, self.ordered = greeting.defaults, greeting.ordered
-        if worker.defaults.links_delayed_jobs:
-            delayed_jobs_are_linked.set()
+        self._worker, self.ordered = worker, greeting.ordered
         connection = cast(WorkerConnection, _ParentConnection(self._channel))
         self.leases = Leases(connection, worker.lease)
         unknown = UnknownJobs(connection, greeting.name, worker.unknown_jobs_wait)

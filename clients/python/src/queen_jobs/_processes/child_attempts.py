@@ -124,7 +124,7 @@ class ChildAttempts(Attempts):
 
     def __init__(self, worker: WorkerSettings, unknown: UnknownJobs, host: Host, channel: ToParent) -> None:
         super().__init__(worker, unknown, host)
-        self.watchdog = watchdog = _ChildWatchdog(host.leases.connection, worker.defaults, host.leave_to_others)
+        self.watchdog = watchdog = _ChildWatchdog(host.leases.connection, host.leave_to_others)
         self._channel = watchdog.channel = channel
         self._watchers: list[asyncio.Task[None]] = []
 

@@ -118,7 +118,7 @@ class ParentAttempts(Attempts):
         self._starved_pools: list[PoolFacts] = []
         self._starved_at = 0.0
         self._answers: set[asyncio.Task[None]] = set()
-        greeting = Greeting(identity, unknown.worker_name, worker.defaults, host.ordered)
+        greeting = Greeting(identity, unknown.worker_name, host.ordered)
         self._children = Children(options, greeting, host.leases.changed, self._receive)
 
     def usable_slots(self) -> int:

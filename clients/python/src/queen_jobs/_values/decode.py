@@ -23,7 +23,7 @@ from .._common.log import logger, warn_once
 from .encode import class_type_of, encode
 from .number_texts import NumberTexts
 from .pydantic import is_table, with_decimal_texts
-from .records import fields_of, has_readable_annotations, is_typed_dict, with_type_arguments
+from .records import fields_of, is_typed_dict, with_type_arguments
 
 _NUMBER = r"(\d+(?:\.\d+)?)"
 _ISO_DURATION = re.compile(
@@ -35,30 +35,16 @@ _DURATION_UNITS = (365 * 86_400, 7 * 86_400, 86_400, 3600, 60, 1)
 
 _NO_TEXTS = NumberTexts()
 _number_texts: ContextVar[NumberTexts] = ContextVar("queen_jobs.number_texts", default=_NO_TEXTS)
-_all_annotations: ContextVar[bool] = ContextVar("queen_jobs.all_annotations", default=False)
 
 
 @contextmanager
-def converting(number_texts: NumberTexts, *, all_annotations: bool) -> abc.Iterator[None]:
-    """Give the conversions in this block the digits of their payload, and the default `convertAllAnnotations`."""
-    texts_token = _number_texts.set(number_texts)
-    annotations_token = _all_annotations.set(all_annotations)
+def converting(number_texts: NumberTexts) -> abc.Iterator[None]:
+    """Give the conversions in this block the digits of their payload."""
+    token = _number_texts.set(number_texts)
     try:
         yield
     finally:
-        _number_texts.reset(texts_token)
-        _all_annotations.reset(annotations_token)
-
-
-def _may_convert(fields: str, kind: type) -> bool:
-    """Return whether the defaults allow a conversion, and warn if not. A program may rely on the plain JSON."""
-    if not _all_annotations.get():
-        warn_once(
-            "the %s of %s are not converted; in arguments, a worker converts them after queen.use_defaults('0.5')",
-            fields,
-            kind.__qualname__,
-        )
-    return _all_annotations.get()
+        _number_texts.reset(token)
 
 
 def _duration(value: str | float) -> timedelta:
@@ -95,8 +81,6 @@ _COLLECTIONS: dict[type, type] = {
 
 class _MisfitError(ValueError):
     """Its text has no value of the payload."""
-
-    __module__ = "queen_jobs.convert"
 
 
 class Parameters:
@@ -270,12 +254,8 @@ def _field_names(kind: Any) -> abc.Iterable[str]:
 def _convert_record(value: dict[str, Any], record: Any, path: str) -> Any:
     kind = get_origin(record) or record
     members = dict(value) if is_typed_dict(kind) else {}
-    is_converted = has_readable_annotations(kind) or _may_convert("fields", kind)
     for name, (declared, is_required) in fields_of(kind).items():
-        annotation = declared if is_converted else Any
-        specific = with_type_arguments(annotation, record, name)
-        if specific != annotation and _may_convert("generic fields", kind):
-            annotation = specific
+        annotation = with_type_arguments(declared, record, name)
         if name in value:
             is_default = value[name] is None and getattr(kind, name, ...) is None
             members[name] = None if is_default else _convert(value[name], annotation, f"{path}.{name}")
@@ -297,10 +277,9 @@ def _belongs_to_pydantic(annotation: Any) -> bool:
 def _validate(value: Any, annotation: Any, path: str) -> Any:
     from pydantic import TypeAdapter, ValidationError
 
-    is_validated = not is_table(annotation) or _may_convert("fields", annotation)
-    exact = with_decimal_texts(value, annotation, _number_texts.get(), is_validated=is_validated)
+    exact = with_decimal_texts(value, annotation, _number_texts.get())
     try:
-        if is_table(annotation) and is_validated:
+        if is_table(annotation):
             return annotation.model_validate(exact)
         # From JSON, because a strict model accepts a text for a UUID or a time only there.
         return TypeAdapter(annotation).validate_json(json.dumps(exact), by_alias=True, by_name=True)

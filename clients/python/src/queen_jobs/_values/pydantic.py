@@ -21,11 +21,11 @@ _EARLY_MODES = ("before", "wrap", "plain")
 _EARLY_RULES = ("BeforeValidator", "WrapValidator", "PlainValidator", "SkipValidation", "GetPydanticSchema")
 
 
-def with_decimal_texts(value: Any, annotation: Any, texts: NumberTexts, *, is_validated: bool) -> Any:
+def with_decimal_texts(value: Any, annotation: Any, texts: NumberTexts) -> Any:
     """Return a value of this type, with its text for each float that can only be a `Decimal`."""
     if not _may_have_decimal(annotation) or not texts:
         return value
-    return _with_texts(value, [annotation] if is_validated else [annotation, _SEEN], texts)
+    return _with_texts(value, [annotation], texts)
 
 
 def _with_texts(value: Any, annotations: list[Any], texts: NumberTexts) -> Any:

@@ -3,7 +3,6 @@
 import asyncio
 import decimal
 import inspect
-import json
 import signal
 import sys
 import threading
@@ -14,7 +13,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from .. import hooks
-from .._common.log import logger, printable, warn_once
+from .._common.log import logger, may_log_key, printable, warn_once
 from .._events.outages import Outages
 from .._once.outcome import has_committed, outcome_of
 from .._once.pool import PoolFacts
@@ -27,7 +26,6 @@ from ..job import Job
 from ..policy import CommittedEarlyError, Fatal, Retry
 from .attempt_end import End, end_of
 from .call import TimeLimitError, stack_of_task, unwrap
-from .defaults import Defaults
 from .leases import Held, IfUndone, Leases
 from .settings import WorkerSettings
 from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle
@@ -38,8 +36,6 @@ ABANDON_TIME = 5.0
 """How long an async function may go on after its time limit before the attempt fails without it, in seconds."""
 
 THREAD_CHECK_INTERVAL = 0.05
-
-MAX_LOGGED_KEY_LENGTH = 100
 
 DEFERRALS_BEFORE_WARNING = 20
 """A broker that halves deferred batches has made single events of the largest one by then."""
@@ -72,9 +68,7 @@ class Attempts:
         self._outages = Outages()
         self._announcements: set[asyncio.Task[None]] = set()
         self._open_transactions: dict[str, OnceRun] = {}
-        self._retries: dict[str, tuple[Retry, Defaults, Retry]] = {}
-        """Each job's own retries, the defaults, and both joined, which takes a tenth of an empty job."""
-        self.watchdog = Watchdog(host.leases.connection, worker.defaults, host.leave_to_others)
+        self.watchdog = Watchdog(host.leases.connection, host.leave_to_others)
 
     async def run(self, held: Held) -> End:
         """Run one attempt, and return its end as soon as it may be acknowledged."""
@@ -92,7 +86,7 @@ class Attempts:
     def decide(self, held: Held, own: Settlement, *, goes_on: bool) -> End:
         """Return the end of an attempt whose function has this result."""
         is_ordered = held.context.queue in self._host.ordered
-        return end_of(held.state, own, held.context, self._worker.defaults, is_ordered=is_ordered, goes_on=goes_on)
+        return end_of(held.state, own, held.context, is_ordered=is_ordered, goes_on=goes_on)
 
     def usable_slots(self) -> int:
         """Return how many jobs can run at present, including those that do."""
@@ -150,7 +144,7 @@ class Attempts:
             return GIVEN_BACK
         if job:
             return job.settle_failure(held.context, error)
-        return settle(error, held.context.attempt, replace(worker.defaults.retry, attempts=worker.attempts))
+        return settle(error, held.context.attempt, Retry(attempts=worker.attempts))
 
     async def _judge(self, context: Context, job: Job[..., Any], own: Settlement) -> Settlement:
         return self._outages.judge(job.function, own, context.attempt, is_batch=context.is_batch)
@@ -167,12 +161,7 @@ class Attempts:
         return end
 
     def _describe(self, context: Context, job: Job[..., Any]) -> None:
-        own, defaults, known = job.retry, self._worker.defaults, self._retries.get(job.name)
-        # Equal retries can omit different members, and a subclass can have members that change.
-        if known is None or known[0] is not own or known[1] is not defaults or type(own) is not Retry:
-            known = self._retries[job.name] = own, defaults, defaults.retry_for(own)
-        context.retry = known[2]
-        context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
+        context.retry, context.max_attempts, context.keeps_result = job.retry, job.retry.attempts, job.keep_result
 
     async def _call(self, held: Held, job: Job[..., Any]) -> Settlement | End:
         """Return the function's result unless it raises an exception, or the end that a child has announced."""
@@ -194,7 +183,7 @@ class Attempts:
         return await self._call_once(held, job, arguments, limit)
 
     def _arguments(self, context: Context, job: Job[..., Any], payload: Any) -> dict[str, Any]:
-        with converting(context.number_texts, all_annotations=self._worker.defaults.converts_all_annotations):
+        with converting(context.number_texts):
             return job.arguments(payload, convert=True) if self._worker.convert else job.arguments(payload)
 
     async def _call_once(
@@ -274,7 +263,7 @@ class Attempts:
 
     def _if_undone(self, context: Context, job: Job[..., Any] | None, began: float) -> IfUndone:
         is_ordered = context.queue in self._host.ordered
-        end = end_of("undone", DONE, context, self._worker.defaults, is_ordered=is_ordered, goes_on=False)
+        end = end_of("undone", DONE, context, is_ordered=is_ordered, goes_on=False)
         assert end.ack
 
         async def announce(held: Held) -> None:
@@ -302,7 +291,7 @@ class Attempts:
             hooks.tell(hooks.Attempt(context, end.hooks, duration, context.age, raised_by_job, settlement.error))
         if settlement is GIVEN_BACK:
             return end
-        _log(context, end, error, with_key=worker.defaults.logs_keys and settlement.error is not None)
+        _log(context, end, error)
         if end.hooks == "deferred" and context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING:
             warn_once(
                 "a batch of the group `%s` in `%s` keeps being deferred, and all its events wait. If one event is the "
@@ -354,19 +343,17 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
 
 
 def _queue_and_key(context: Context) -> str:
-    """Name both for the log. A batch can have several keys, so it has none here."""
+    """Name the queue for the log, and the key if it is an id. A batch can have several keys, so it has none here."""
     key = context.key or (context.message.partition if context.message else None)
-    if key is None or key == "Default" or context.is_batch:
+    if key is None or context.is_batch or not may_log_key(key):
         return context.queue
-    if len(key) > MAX_LOGGED_KEY_LENGTH:
-        key = f"{key[:MAX_LOGGED_KEY_LENGTH]}..."
-    return f"{context.queue}, key={printable(json.dumps(key, ensure_ascii=False))}"
+    return f'{context.queue}, key="{key}"'
 
 
-def _log(context: Context, end: End, error: BaseException | None, *, with_key: bool) -> None:
+def _log(context: Context, end: End, error: BaseException | None) -> None:
     level, text = end.settlement.log_entry()
     if logger.isEnabledFor(level):
-        place = _queue_and_key(context) if with_key else context.queue
+        place = context.queue if end.settlement.error is None else _queue_and_key(context)
         name = (context.job_id, context.job_type and printable(context.job_type), place, context.attempt)
         logger.log(
             level,

@@ -5,8 +5,7 @@ from typing import Literal, TypeAlias
 
 from ..context import Context
 from ..hooks import Outcome
-from ..policy import COMMITTED_EARLY_TEXT
-from .defaults import Defaults
+from ..policy import COMMITTED_EARLY_TEXT, Retry
 from .settlement import COMMITTED, COMMITTED_EARLY, COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, undone
 
 State: TypeAlias = Literal["running", "timed_out", "interrupted", "completed", "undone", "committed", "committed_early"]
@@ -30,9 +29,7 @@ class End:
 _DONE = End(DONE, DONE, "done")
 
 
-def end_of(
-    state: State, own: Settlement, context: Context, defaults: Defaults, *, is_ordered: bool, goes_on: bool
-) -> End:
+def end_of(state: State, own: Settlement, context: Context, *, is_ordered: bool, goes_on: bool) -> End:
     """`own` is what the function's result alone would mean for a single job. `goes_on` says that it still runs."""
     if own is DONE and state == "running" and not goes_on:
         return _DONE
@@ -40,18 +37,18 @@ def end_of(
         # An acknowledgment would wait for the function's transaction.
         settlement = own if own is GIVEN_BACK else COMPLETED_BY_FUNCTION
         return End(settlement, None, _outcome(settlement), holds_slot=True)
-    ack = settlement = _settlement(state, own, context, defaults)
+    ack = settlement = _settlement(state, own, context)
     hooks = _outcome(settlement)
     if hooks == "deferred" and is_ordered and state != "undone":
         # In an ordered partition, a deferral would count towards `maxDeliveries`.
         ack = replace(settlement, status="release")
     # The next job of a key must not start beside a function that can still write. Under `once`, it cannot.
     is_overdue = goes_on and context.has_timed_out and hooks != "given_back"
-    holds_key = is_overdue and is_ordered and not (context.is_under_once and defaults.timeouts_hold_keys)
+    holds_key = is_overdue and is_ordered and not context.is_under_once
     return End(settlement, ack, hooks, holds_key, holds_slot=goes_on)
 
 
-def _settlement(state: State, own: Settlement, context: Context, defaults: Defaults) -> Settlement:
+def _settlement(state: State, own: Settlement, context: Context) -> Settlement:
     if own is GIVEN_BACK or not own.needs_ack:
         return own
     match state:
@@ -65,8 +62,7 @@ def _settlement(state: State, own: Settlement, context: Context, defaults: Defau
             return GIVEN_BACK
         case "undone":
             # The events of a batch come again one by one, and use their attempts then.
-            uses_attempt = defaults.undone_completion_fails and not context.is_batch
-            return undone(context.attempt, context.retry or defaults.retry, uses_attempt=uses_attempt)
+            return undone(context.attempt, context.retry or Retry(), uses_attempt=not context.is_batch)
     if own.status == "failed" and context.is_batch:
         # This is no failure of any event: they come again one by one.
         return Settlement("retry", own.error, splits_batch=True, cause=own.cause)

@@ -23,8 +23,6 @@ CONNECTION_ERRORS = {"OperationalError", "InterfaceError"}
 class TimeLimitError(JobError):
     """The attempt has taken longer than its limit."""
 
-    __module__ = "queen_jobs.call"
-
     def __init__(self, limit: float) -> None:
         super().__init__(f"the attempt took longer than {limit:g}s")
 
@@ -150,8 +148,6 @@ class Caller:
 
 class _Raised(BaseException):
     """Carries the exception of a thread through coroutines, which would turn a StopIteration into a RuntimeError."""
-
-    __module__ = "queen_jobs.call"
 
     def __init__(self, outcome: list[Any]) -> None:
         self.error: BaseException = outcome.pop()

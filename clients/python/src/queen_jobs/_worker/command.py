@@ -29,7 +29,7 @@ EXIT_TIME = 5.0
 SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_empty", "health_file", "dead_suffix")
 """The arguments of `Worker` that `add_shared_options` describes."""
 
-GRACE_HELP = "wait so long for running jobs at a stop (default: 25 with queen.use_defaults, else 30)"
+GRACE_HELP = "wait so long for running jobs at a stop (default: 25)"
 
 DECLARE_HELP = (
     "set up the queues and rate limits, check the schedules, and exit; "
@@ -215,13 +215,13 @@ def add_shared_options(parser: argparse.ArgumentParser) -> None:
     add("--max-memory", type=int, metavar="MB", help="replace a process that has more megabytes than this after a job")
     add("--group", metavar="NAME", help="work for this consumer group")
     add("--ordered", action="store_true", help="run the jobs of a key one after the other")
-    wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code"
+    wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code (default: 900)"
     add("--unknown-jobs-wait", type=_seconds, metavar="SECONDS", help=wait)
     add(
         "--timeout",
         type=_seconds,
         metavar="SECONDS",
-        help="fail an attempt after this time, unless its job has a limit; inf means never",
+        help="fail an attempt after this time, unless its job has a limit; inf means never (default: 3600)",
     )
     add("--until-empty", action="store_true", help="stop when no job waits or runs")
     add("--health-file", metavar="PATH", help="touch this file every second while jobs can start")

@@ -41,12 +41,6 @@ MAX_PROCESS_ID = 2**22
 TRANSIENT_ERRORS = ("08", "0A", "25", "40", "53", "55", "57", "58")
 """The classes of SQLSTATE that are about the server or the connection, not about a message."""
 
-LOST_SHARD = (errors.SqlclientUnableToEstablishSqlconnection, errors.ConnectionFailure)
-"""A router answers so if it cannot reach a shard. Statements for other queues may work."""
-
-NOT_CALLABLE = (errors.InsufficientPrivilege, errors.UndefinedFunction, errors.FeatureNotSupported)
-"""A function is forbidden to the login, missing in the database, or refused by a router."""
-
 _SESSION = """
 SELECT pg_is_in_recovery(),
        current_setting('transaction_isolation') = 'read committed'
@@ -72,8 +66,6 @@ FULL_POOLER = (
 class DeadlineError(psycopg.OperationalError):
     """The database has not answered in time."""
 
-    __module__ = "queen_jobs.worker_connection"
-
 
 def is_lasting(error: psycopg.Error) -> bool:
     """Return whether the broker has refused a statement for what it asks, so that other statements may work."""
@@ -87,8 +79,8 @@ def missing_grant(error: BaseException) -> str | None:
 
 
 def _keeps_session(error: BaseException) -> bool:
-    """Return whether a new connection would get the same error. A router still reaches its other shards."""
-    return isinstance(error, (*LOST_SHARD, errors.LockNotAvailable)) or missing_grant(error) is not None
+    """Return whether a new connection would get the same error."""
+    return isinstance(error, errors.LockNotAvailable) or missing_grant(error) is not None
 
 
 def explain(error: psycopg.Error, role: str = "queen_consumer") -> str:

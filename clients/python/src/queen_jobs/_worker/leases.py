@@ -15,7 +15,7 @@ from .._common.log import Throttle, logger
 from ..context import Context
 from .attempt_end import End, State
 from .call import Caller
-from .connection import FULL_POOLER, LOST_SHARD, WorkerConnection, explain, missing_grant
+from .connection import FULL_POOLER, WorkerConnection, explain, missing_grant
 from .loop_delay import LoopDelay
 from .settlement import Settlement
 from .statements import BRIEF_LOCK_TIMEOUT, RENEW, RETRY_PAUSE, Message
@@ -115,8 +115,8 @@ class Held(Caller):
             self.task.cancel()
 
 
-def by_queue(jobs: Iterable[Held]) -> list[list[Held]]:
-    """Divide jobs so that each part needs only one shard of a router."""
+def _by_queue(jobs: Iterable[Held]) -> list[list[Held]]:
+    """Divide jobs so that a missing grant for one queue fails no statement about the others."""
     parts: dict[str, list[Held]] = {}
     for held in jobs:
         parts.setdefault(held.message.queue, []).append(held)
@@ -194,7 +194,7 @@ class Leases:
         while True:
             before = set(self.held.values())
             await asyncio.sleep(CHECK_INTERVAL)
-            for part in by_queue(held for held in self._leased() if held in before and held.settlement is None):
+            for part in _by_queue(held for held in self._leased() if held in before and held.settlement is None):
                 # The renewals report failures. One for a second changes no lease that lasts longer.
                 with suppress(psycopg.Error):
                     await self._renew_unlocked(part, 1)
@@ -203,7 +203,7 @@ class Leases:
         try:
             return await self._renew_unlocked(asked, self.seconds)
         except psycopg.Error as error:
-            if (isinstance(error, LOST_SHARD) or missing_grant(error)) and len(parts := by_queue(asked)) > 1:
+            if missing_grant(error) and len(parts := _by_queue(asked)) > 1:
                 return all([await self._try_to_renew(part) for part in parts])
             logger.warning("cannot renew leases: %s", explain(error))
             return False

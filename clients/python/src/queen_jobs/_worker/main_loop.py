@@ -57,7 +57,7 @@ class Taker:
     def __init__(self, worker: WorkerSettings, connection: WorkerConnection, slots: Slots) -> None:
         self.worker, self.connection, self.slots = worker, connection, slots
         self.queue_order = QueueOrder(worker.queues, worker.ranked_queues, time.monotonic())
-        self.pace = Pace(slots.changed, gathers_events=worker.defaults.gathers_events)
+        self.pace = Pace(slots.changed)
         self.event_pops = EventPops(connection, slots.leases, slots.settler, self.pace)
         if worker.reads_events:
             slots.settler.offer_to_pop = self.event_pops.offer

@@ -61,7 +61,7 @@ def events_of(row: tuple[Any, ...]) -> tuple[Message, Context]:
 
 
 def _batch(event: dict[str, Any]) -> list[BatchEvent]:
-    # Only handlers of batches get `events`, and only from queen 0.5 on.
+    # Only handlers of batches get `events`.
     return [
         BatchEvent(UUID(one["messageId"]), first_id, one["key"], one["type"], one["headers"] or {})
         for one, first_id in zip(event.get("events") or (), event["ids"], strict=False)

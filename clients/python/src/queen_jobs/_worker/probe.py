@@ -20,7 +20,7 @@ class Readiness(Enum):
     NOT_READY = auto()
     """It has made none, or the database lacks the function, or the login lacks the right."""
     QUEUE_UNAVAILABLE = auto()
-    """They fail for another reason, such as a missing encryption key or a lost shard."""
+    """They fail for another reason, such as a missing encryption key."""
     READY = auto()
     """One has succeeded, even without messages. No later failure changes that."""
 

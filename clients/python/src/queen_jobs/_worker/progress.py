@@ -8,8 +8,8 @@ import psycopg
 
 from .._common.log import logger
 from ..context import progress_listeners
-from .connection import LOST_SHARD, explain, is_lasting
-from .leases import Held, Leases, by_queue
+from .connection import explain, is_lasting
+from .leases import Held, Leases
 from .statements import RETRY_PAUSE, SET_PROGRESS
 
 SEND_INTERVAL = 0.1
@@ -61,8 +61,6 @@ class ProgressSender:
         try:
             await self._leases.connection.fetch(SET_PROGRESS, arguments)
         except psycopg.Error as error:
-            if isinstance(error, LOST_SHARD) and len(parts := by_queue(news)) > 1:
-                return all([await self.send(part) for part in parts])
             if is_lasting(error) and len(news) > 1:
                 # One value that the broker refuses must not cost the others theirs.
                 return all([await self.send([held]) for held in news])

@@ -8,7 +8,9 @@ from datetime import datetime
 from typing import NamedTuple
 from uuid import UUID
 
-from .connection import NOT_CALLABLE, WorkerConnection, missing_grant
+from psycopg.errors import InsufficientPrivilege
+
+from .connection import WorkerConnection, missing_grant
 from .statements import ORIGINALS, Message
 
 _CRON_RUN = re.compile(r"cron:.*:(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)", re.DOTALL)
@@ -50,7 +52,7 @@ async def read_originals(connection: WorkerConnection, messages: Sequence[Messag
     arguments = {"partitions": [one.partition_id for one in asked], "offsets": [one.offset for one in asked]}
     try:
         rows = await connection.fetch(ORIGINALS, arguments)
-    except NOT_CALLABLE as error:
+    except InsufficientPrivilege as error:
         if missing_grant(error):
             raise
         return {}

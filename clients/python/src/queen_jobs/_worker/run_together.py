@@ -30,7 +30,7 @@ def workers_of(subscribers: Iterable[Subscriber], options: Mapping[str, Any], *,
 
 def run_together(workers: Sequence[Worker], database: str) -> None:
     """Run workers until a signal. If one fails, the others stop, and its exception is raised."""
-    run_until_signal(partial(_run_until, workers, database), lambda: max(worker.grace for worker in workers))
+    run_until_signal(partial(_run_until, workers, database), max(worker.grace for worker in workers))
 
 
 def _can_start_jobs(workers: Sequence[Worker]) -> bool:

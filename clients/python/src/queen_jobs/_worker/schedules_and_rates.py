@@ -95,11 +95,7 @@ class Schedule:
             with self.explaining_refusals(), suppress(errors.LockNotAvailable):
                 async with connection.transaction(force_rollback=True):
                     await set_role(connection, role)
-                    try:
-                        await connection.execute(TRY_SCHEDULE, asdict(self))
-                    except errors.InvalidParameterValue as error:
-                        if not str(error).startswith("runs "):
-                            raise
+                    await connection.execute(TRY_SCHEDULE, asdict(self))
 
     @contextmanager
     def explaining_refusals(self) -> Iterator[None]:

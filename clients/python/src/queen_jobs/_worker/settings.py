@@ -6,7 +6,6 @@ from typing import Any, Protocol
 from ..context import Context
 from ..job import Job
 from .call import Around
-from .defaults import Defaults
 from .schedules_and_rates import Schedule
 
 
@@ -25,7 +24,6 @@ class WorkerSettings(Protocol):
     concurrency: int
     lease: int
     grace: float
-    defaults: Defaults
     unknown_jobs_wait: float | None
     until_empty: bool
     convert: bool

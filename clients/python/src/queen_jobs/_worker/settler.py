@@ -1,7 +1,7 @@
 """Reports the results of jobs to the broker.
 
-While a statement waits for the disk, more jobs end, and the next statement settles all of them. While a router
-cannot reach a shard, each queue gets a statement of its own. So does each job whose statement has met a lock.
+While a statement waits for the disk, more jobs end, and the next statement settles all of them. A job whose
+statement has met a lock gets a statement of its own.
 """
 
 import asyncio
@@ -14,8 +14,8 @@ import psycopg
 
 from .._common.log import logger
 from .._values.returned import with_result
-from .connection import LOST_SHARD, NOT_CALLABLE, explain, is_lasting, missing_grant
-from .leases import Held, Leases, by_queue, lease_ids
+from .connection import explain, is_lasting, missing_grant
+from .leases import Held, Leases, lease_ids
 from .progress import ProgressSender
 from .settlement import COMMITTED_EARLY, COMPLETED_BY_FUNCTION, DONE, Settlement
 from .statements import BRIEF_LOCK_TIMEOUT, COMPLETE_LEASES, FAIL_ONCE, RETRY_PAUSE, SETTLE
@@ -35,12 +35,11 @@ class Settler:
         self._ended: dict[Held, Settlement] = {}
         self._has_ended = asyncio.Event()
         self._failing_since: dict[Held, float] = {}
-        self.postponed: set[Held] = set()
-        """The ended jobs whose statement has met a lock, or has not reached all its shards."""
-        self._lock_timeouts: dict[Held, int] = {}
+        self.postponed: dict[Held, int] = {}
+        """The ended jobs whose statement has met a lock, and how often."""
         self._retry_at = 0.0
         self.can_ack_leases = True
-        """False once the database has refused `queen.ack_leases`."""
+        """False for a login with grants on single functions that lacks `queen.ack_leases`."""
         self.offer_to_pop: Callable[[Held, Settlement], bool] | None = None
         """Returns whether a subscriber's next pop takes the settlement over."""
 
@@ -75,9 +74,6 @@ class Settler:
                     self._set_aside(batch)
                 except psycopg.Error as error:
                     logger.warning("cannot settle jobs, trying again: %s", explain(error))
-                    if isinstance(error, LOST_SHARD):
-                        self._postpone(batch)
-                        continue
                     if is_lasting(error):
                         await self._settle_each(batch)
                     # The first failure is mostly a connection that was closed while it was idle.
@@ -98,27 +94,23 @@ class Settler:
                 async with asyncio.timeout(self._retry_at - time.monotonic()):
                     await self._has_ended.wait()
         is_due = time.monotonic() >= self._retry_at
-        due = [held for held in self._ended if is_due or held not in self.postponed]
-        locked = [[held] for held in due if held in self._lock_timeouts]
-        return by_queue(held for held in due if held not in self._lock_timeouts) + locked
+        others = [held for held in self._ended if held not in self.postponed]
+        locked = [[held] for held in self._ended if is_due and held in self.postponed]
+        return [others, *locked] if others else locked
 
     def _set_aside(self, batch: list[Held]) -> None:
         """Let each of these jobs have a statement of its own, because one of them is locked."""
+        # The first batch may have jobs of other keys, which must not wait.
+        self._retry_at = time.monotonic() + (RETRY_PAUSE if self.postponed else 0)
         for held in batch:
-            self._lock_timeouts[held] = self._lock_timeouts.get(held, 0) + 1
-            if self._lock_timeouts[held] == LOCK_TIMEOUTS_BEFORE_WARNING:
+            self.postponed[held] = self.postponed.get(held, 0) + 1
+            if self.postponed[held] == LOCK_TIMEOUTS_BEFORE_WARNING:
                 text = "message %s is locked by an open transaction, and is settled when that ends"
                 logger.warning(text, held.message.message_id)
-        self._postpone(batch)
+        self._leases.changed.set()
 
     def _lock_timeout(self, held: Held) -> dict[str, str]:
-        return {"lock_timeout": BRIEF_LOCK_TIMEOUT if held in self._lock_timeouts else FIRST_LOCK_TIMEOUT}
-
-    def _postpone(self, batch: list[Held]) -> None:
-        # The first batch may have jobs of other shards or keys, which must not wait.
-        self._retry_at = time.monotonic() + (RETRY_PAUSE if self.postponed else 0)
-        self.postponed.update(batch)
-        self._leases.changed.set()
+        return {"lock_timeout": BRIEF_LOCK_TIMEOUT if held in self.postponed else FIRST_LOCK_TIMEOUT}
 
     def _remove(self, held: Held, announcement: asyncio.Task[None] | None = None) -> None:
         del self._ended[held]
@@ -128,8 +120,7 @@ class Settler:
         else:
             self._leases.remove(held)
         self._failing_since.pop(held, None)
-        self._lock_timeouts.pop(held, None)
-        self.postponed.discard(held)
+        self.postponed.pop(held, None)
 
     async def _settle_each(self, batch: list[Held]) -> None:
         """Settle jobs one by one, so that one for which the broker raises an error holds up no others.
@@ -171,7 +162,7 @@ class Settler:
         arguments = {"leases": lease_ids(batch), **self._lock_timeout(batch[0])}
         try:
             ended = {lease_id for (lease_id,) in await self._leases.connection.fetch(COMPLETE_LEASES, arguments)}
-        except NOT_CALLABLE as error:
+        except psycopg.errors.InsufficientPrivilege as error:
             if missing_grant(error):
                 raise
             self.can_ack_leases = False
@@ -196,8 +187,7 @@ class Settler:
         refused = {index for (index,) in rows}
         for index, (held, settlement) in enumerate(ended):
             is_completed = settlement is COMPLETED_BY_FUNCTION
-            may_be_settled = held.may_be_settled or (held in self.postponed and held not in self._lock_timeouts)
-            if index in refused and may_be_settled:
+            if index in refused and held.may_be_settled:
                 logger.info(
                     "message %s was settled before the failure, or its lease has ended", held.message.message_id
                 )

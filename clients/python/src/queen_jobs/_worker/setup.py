@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import TypeVar
@@ -10,16 +11,28 @@ import psycopg
 from psycopg import errors
 
 from .._common.log import logger
-from .connection import LOST_SHARD, DeadlineError, WorkerConnection, explain, missing_grant
-from .defaults import delayed_jobs_are_linked, read_defaults
+from .connection import DeadlineError, WorkerConnection, explain, missing_grant
 from .schedules_and_rates import Kept, Schedule
 from .settings import WorkerSettings
-from .statements import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
+from .statements import (
+    CONFIGURE,
+    DECLARE,
+    DECLARE_EVENTS,
+    EXTENSION_VERSION,
+    JOB_SETUP,
+    KEEP_RATE,
+    RETRY_PAUSE,
+    START_RATE,
+)
 
 T = TypeVar("T")
 
+MIN_EXTENSION = (0, 9)
+"""An older extension has the same functions, but can lack safeguards on which this library relies."""
+
+UPDATE_ADVICE = "Install the current release of queen, and run: ALTER EXTENSION queen UPDATE"
+
 TRANSIENT_AT_START = (
-    *LOST_SHARD,
     DeadlineError,
     errors.CannotConnectNow,
     errors.ConnectionTimeout,
@@ -36,9 +49,6 @@ async def set_up_worker(worker: WorkerSettings, database: str, name: str) -> lis
     """Return what the worker must keep."""
     rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in worker.rates.items() if queue in worker.queues}
     declared = await _declare_at_start(worker, database, rates)
-    logger.info("the worker uses %s", worker.defaults.description)
-    if worker.defaults.links_delayed_jobs:
-        delayed_jobs_are_linked.set()
     connection = WorkerConnection(database, worker.lease)
     try:
         schedules = [await _start_schedule(connection, one, name) for one in worker.schedules]
@@ -122,7 +132,7 @@ async def declare_queues(
     connection, ordered = WorkerConnection(database, worker.lease), set()
     statement, role = (DECLARE_EVENTS, "queen_consumer") if worker.reads_events else (DECLARE, "queen_admin")
     try:
-        worker.defaults = await read_defaults(connection)
+        await _check_extension(connection)
         for queue in worker.queues:
             settings = json.dumps(worker.settings_for(queue))
             arguments = {"queue": queue, "group": worker.group, "settings": settings}
@@ -147,15 +157,25 @@ async def declare_queues(
                 await _set_up(queue, partial(connection.fetch, CONFIGURE, {"queue": queue, "options": options}))
     except psycopg.ProgrammingError as error:
         if isinstance(error, errors.InvalidSchemaName):
-            error.add_note("Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')")
+            error.add_note("Add queen to this database: CREATE EXTENSION queen")
         if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
             error.add_note(f"Without queen_service and a grant, setting up queues needs the role {role}.")
         if isinstance(error, errors.UndefinedFunction):
-            error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
+            error.add_note(UPDATE_ADVICE)
         raise
     finally:
         await connection.close()
     worker.ordered_queues = ordered
+
+
+async def _check_extension(connection: WorkerConnection) -> None:
+    """Refuse an extension that is too old. If there is none, the next statement says so."""
+    for (version,) in await connection.fetch(EXTENSION_VERSION, {}):
+        if tuple(map(int, re.findall(r"\d+", version))) < MIN_EXTENSION:
+            needed = ".".join(map(str, MIN_EXTENSION))
+            raise psycopg.NotSupportedError(
+                f"this library needs queen {needed} or later, but the database has {version}. {UPDATE_ADVICE}"
+            )
 
 
 async def _set_up(queue: str, change: Callable[[], Awaitable[T]]) -> T:

@@ -63,14 +63,8 @@ class _Signals:
             os._exit(128 + number)
 
 
-def run_until_signal(
-    run_until: Callable[[Awaitable[object]], Coroutine[Any, Any, None]], grace: float | Callable[[], float]
-) -> None:
-    """Like `asyncio.run`, but after `grace`, it waits neither for threads nor for tasks that ignore cancellation.
-
-    A function for `grace` is asked again at the stop, because the worker's database may have shortened the time.
-    """
-    read_grace = grace if callable(grace) else lambda: grace
+def run_until_signal(run_until: Callable[[Awaitable[object]], Coroutine[Any, Any, None]], grace: float) -> None:
+    """Like `asyncio.run`, but after `grace`, it waits neither for threads nor for tasks that ignore cancellation."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -89,14 +83,14 @@ def run_until_signal(
             loop.call_soon_threadsafe(stop.set)
 
     is_main = threading.current_thread() is threading.main_thread()
-    limit = min(read_grace(), MAX_PAUSE) + BLOCKED_LOOP_TIME
+    limit = min(grace, MAX_PAUSE) + BLOCKED_LOOP_TIME
     try:
         with (_stop_at_signal if is_main else _stop_at_exit)(request_stop, limit):
             _run(loop, loop.create_task(run_until(stop.wait())))
             # The worker may have stopped by itself.
             stopped_at.append(time.monotonic())
             # A job that has ended may have left work in a thread.
-            while executor.threads.is_busy and time.monotonic() < stopped_at[0] + read_grace():
+            while executor.threads.is_busy and time.monotonic() < stopped_at[0] + grace:
                 loop.run_until_complete(asyncio.sleep(0.01))
     finally:
         try:

@@ -33,7 +33,7 @@ TIME_TO_END = 2.0
 
 MAX_UNSETTLED = 16
 """The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
-after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any."""
+after a crash. Jobs that wait for a lock may use up this limit, so it is doubled while there are any."""
 
 
 class Slots:
@@ -197,11 +197,10 @@ class Slots:
 
     def note_answered_report(self) -> None:
         """Let lost leases count for the probe, which must not restart all workers while an outage lasts."""
-        if self.worker.defaults.lost_leases_fail_probe:
-            was_stuck = self.is_stuck()
-            self._reported_at = time.monotonic()
-            if self.is_stuck() and not was_stuck:
-                logger.error("the worker cannot start jobs, because functions without a lease hold all its slots")
+        was_stuck = self.is_stuck()
+        self._reported_at = time.monotonic()
+        if self.is_stuck() and not was_stuck:
+            logger.error("the worker cannot start jobs, because functions without a lease hold all its slots")
 
     def is_stuck(self) -> bool:
         """Return whether no slot can be expected to become free."""

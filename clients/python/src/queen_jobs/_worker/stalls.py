@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from .._common.log import Throttle, logger, printable
 from .._once.pool import NO_ANSWER, PoolFacts
 from .connection import WorkerConnection
-from .defaults import Defaults
 from .leases import Held
 from .slots import Slots
 
@@ -22,7 +21,7 @@ REFUSED_LOGIN_TIME = 60.0
 
 EXHAUSTED = (
     "the handlers of `once` hold all connections of their pool, and wait for another. Read through `tx`, or make the "
-    "pool larger than the worker's concurrency%s"
+    "pool larger than the worker's concurrency"
 )
 MAYBE_EXHAUSTED = (
     "the handlers of `once` hold all connections of their pool, and none has finished for a minute. If they also use "
@@ -68,27 +67,26 @@ class Stall:
         return self.template.replace("%s", printable(self.detail[:300]))
 
 
-def stalls_of(facts: Facts, defaults: Defaults) -> Iterator[Stall]:
+def stalls_of(facts: Facts) -> Iterator[Stall]:
     """Yield the reasons for which a worker cannot work. This has no side effects."""
     if facts.login_error:
         is_final = facts.login_refused_for >= REFUSED_LOGIN_TIME and not facts.runs_jobs
-        yield Stall(REFUSED_LOGIN, facts.login_error, fails_probe=is_final and defaults.stalls_fail_probe)
+        yield Stall(REFUSED_LOGIN, facts.login_error, fails_probe=is_final)
     if facts.start_error:
         yield Stall(NO_PROCESS, facts.start_error, fails_probe=not facts.has_usable_slots)
     for pool in facts.pools:
-        if stall := _stall_of(pool, facts, defaults):
+        if stall := _stall_of(pool, facts):
             yield stall
 
 
-def _stall_of(pool: PoolFacts, facts: Facts, defaults: Defaults) -> Stall | None:
+def _stall_of(pool: PoolFacts, facts: Facts) -> Stall | None:
     if pool.ended_holders and pool.failure == NO_ANSWER and facts.reaches_database:
-        return Stall(ENDED_ATTEMPTS, fails_probe=defaults.stalls_fail_probe)
+        return Stall(ENDED_ATTEMPTS, fails_probe=True)
     if pool.failure:
         return Stall(NO_CONNECTION, pool.failure)
-    has_spare = pool.limit != pool.size
     if pool.was_exhausted or (pool.is_full and pool.idle >= STALL_TIME and pool.do_others_wait):
-        would_spare_help = not has_spare and (pool.size or 0) > 1
-        return Stall(EXHAUSTED, ", or restart after queen.use_defaults('0.7')" if would_spare_help else "")
+        return Stall(EXHAUSTED)
+    has_spare = pool.limit != pool.size
     is_suspect = pool.is_full and pool.idle >= SUSPICION_TIME and pool.do_others_wait is None and not has_spare
     return Stall(MAYBE_EXHAUSTED, is_reported=False) if is_suspect else None
 
@@ -114,7 +112,7 @@ class Stalls:
         """Watch for ever."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL)
-            self._current = list(stalls_of(self._facts(), self._slots.worker.defaults))
+            self._current = list(stalls_of(self._facts()))
             for stall in self._current:
                 if self._throttle.allows(stall.template):
                     logger.warning("%s", stall.text)

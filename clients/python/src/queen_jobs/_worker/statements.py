@@ -79,7 +79,7 @@ SELECT queen.original_message(m.partition_id, m."offset")::text
 
 WAIT = "CALL queen.wait_any(%(queues)s::text[], %(group)s, %(milliseconds)s)"
 
-DEFAULTS = f"SELECT queen.defaults()::text WHERE {_LOCK_TIMEOUT}"
+EXTENSION_VERSION = "SELECT extversion FROM pg_extension WHERE extname = 'queen'"
 
 DECLARE = f"SELECT queen.declare_jobs(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
 
@@ -91,13 +91,7 @@ _SCHEDULE_ARGUMENTS = """
 %(queue)s, %(name)s, %(cron)s, %(content)s::jsonb -> 'body', %(partition)s,
 nullif(%(content)s::jsonb -> 'headers', 'null')"""
 
-# ROLLBACK does not undo the call of a router, whose functions are not in C. So there the call gets an invalid `runs`,
-# which the shard refuses after it has read all other arguments.
-_TRIAL_RUNS = """(
-SELECT min(0) FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang
- WHERE p.proname = 'schedule' AND p.pronamespace = 'queen'::regnamespace AND l.lanname <> 'c')"""
-
-TRY_SCHEDULE = f"SELECT FROM queen.schedule({_SCHEDULE_ARGUMENTS}, runs => {_TRIAL_RUNS}) WHERE {_SHORT_LOCK_TIMEOUT}"
+TRY_SCHEDULE = f"SELECT FROM queen.schedule({_SCHEDULE_ARGUMENTS}) WHERE {_SHORT_LOCK_TIMEOUT}"
 
 KEEP_SCHEDULE = f"""
 SELECT status, again_in FROM queen.keep_schedule(%(worker)s, %(is_start)s, {_SCHEDULE_ARGUMENTS})

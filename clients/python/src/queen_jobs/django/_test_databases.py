@@ -61,7 +61,7 @@ def _fetch_or_warn(connection: Any, sql: str, *arguments: str) -> list[Any]:
             return list(cursor.fetchall())
     except DatabaseError as error:
         warn_once(
-            "the jobs of one test stay for the next: %s. Deleting them needs queen 0.4 and the role queen_admin",
+            "the jobs of one test stay for the next: %s. Deleting them needs the role queen_admin",
             str(error).partition("\n")[0],
         )
         return []

@@ -15,7 +15,7 @@ from .._common.input import read_timeout
 from .._values.encode import encode
 from .._worker.schedules_and_rates import read_rate
 from ..job import is_generator
-from ..policy import UNSET_RETRY, Retry
+from ..policy import Retry
 from . import api, results
 from .options import flow_options_of, options_of
 from .task_job import TaskJob, task_result
@@ -28,7 +28,7 @@ class Backend(api.BaseTaskBackend):
 
     - `DATABASE`: the alias in `DATABASES`.
     - `RETRY`: the arguments of `Retry`, for example `{"attempts": 3}`.
-    - `TIMEOUT`: the longest time of an attempt, in seconds. `None` turns off the limit of `queen.use_defaults`.
+    - `TIMEOUT`: the longest time of an attempt, in seconds. `None` turns off the default of an hour.
     - `FAILED_MEANS_DEAD`: true if `task_finished` must have the status READY for a task that will be tried again.
     - `CONVERT`: false if the worker must not convert and check arguments by their annotations.
     - `CRON`: cron expressions by the path of a task, or by any name a dict with `cron`, `task`, `args`, `kwargs` and
@@ -51,7 +51,7 @@ class Backend(api.BaseTaskBackend):
             raise ImproperlyConfigured(f"{where} names the database `{self.database}`, which is not in DATABASES")
         self.convert = bool(self.options.get("CONVERT", True))
         try:
-            self.retry = Retry(**self.options["RETRY"]) if "RETRY" in self.options else UNSET_RETRY
+            self.retry = Retry(**self.options.get("RETRY", {}))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f'{where}["RETRY"] must be a dict of arguments of Retry: {error}') from None
         try:

@@ -16,6 +16,9 @@ _LAST_LINE = re.compile(r"(?:The )?attempt began at (\S+) and raised (\S+)\s*\Z"
 _NO_EXCEPTION = "queen_jobs.NoResultError"
 """The class for a task that has ended without an exception, for example because it was cancelled."""
 
+_MOVED_CLASSES = {"queen_jobs.call.TimeLimitError": "queen_jobs._worker.call.TimeLimitError"}
+"""Tracebacks that were stored before 0.9.0 have a path that Django cannot import."""
+
 
 def class_path(error: BaseException) -> str:
     """Return the path by which Django imports the class of an exception."""
@@ -34,7 +37,7 @@ def read_failure(text: str, summary: str) -> tuple[Any, datetime | None]:
     """
     path, started_at = _NO_EXCEPTION, None
     if found := _LAST_LINE.search(text):
-        path, text = found[2], text[: found.start()]
+        path, text = _MOVED_CLASSES.get(found[2], found[2]), text[: found.start()]
         with suppress(ValueError):
             started_at = datetime.fromisoformat(found[1])
     return api.base.TaskError(exception_class_path=path, traceback=text or summary), started_at

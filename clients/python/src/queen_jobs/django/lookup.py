@@ -22,8 +22,8 @@ class Lookup:
             self._jobs.setdefault(task.module_path, backend.job(task))
         # Backends of one database can share a queue.
         retries = [other.retry for other in backends() if other.database == backend.database]
-        self.retry_of_each_job = [*retries, *(job.retry for job in self._jobs.values())]
-        self.attempts = max(retry.attempts for retry in self.retry_of_each_job)
+        retries += [job.retry for job in self._jobs.values()]
+        self.attempts = max(retry.attempts for retry in retries)
 
     @property
     def names(self) -> list[str]:

@@ -30,13 +30,12 @@ def create_extension(_apps: object, editor: Any) -> None:
                 f"cannot create the extension queen: {error}\n"
                 f"Let a superuser run `CREATE EXTENSION queen` in the database {name} (for test databases, in "
                 "template1), `GRANT queen_service` to your login, and allow its queues with `queen.grant`. "
-                "A login for tests, or for migrations that call `queen.use_defaults`, needs `GRANT queen_admin`."
+                "A login for tests needs `GRANT queen_admin`."
             ) from error
         # Not `warnings.warn`, which many test suites turn into an error.
         logger.warning(
             "the database %s cannot store jobs: %s. Tests with `capture` work all the same. Django does not repeat "
-            "this migration, so to add queen later, let a superuser run: "
-            "CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')",
+            "this migration, so to add queen later, let a superuser run: CREATE EXTENSION queen",
             name,
             str(error).partition("\n")[0],
         )
