@@ -30,7 +30,6 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
     ("discard_records unblock_keys warn_of_discard", "are parts of a discard, and no role may call them"),
     ("report_worker", "is called and judged in deployments.rs"),
     ("grant revoke", "is called and judged in rights.rs"),
-    ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_record_reveal", "reads, and at most adds to the audit log"),
     ("declare_jobs keep_rate", "only chooses options, and stores them as configure does"),

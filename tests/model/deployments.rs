@@ -1,10 +1,8 @@
 //! The law: **a group has the limits of the newest living subscriber, and its order while an ordered one lives.**
 //!
-//! Processes of several versions start, stop and are killed. Meanwhile they pop and settle, also in open transactions. Half of
-//! them report as the libraries of 0.4.0 do, without their settings.
+//! Processes of several versions start, stop and are killed. Meanwhile they pop and settle, also in open transactions.
 
 use crate::connection::{Connection, Driver, Json};
-use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::verdict::{Stop, catch};
@@ -50,7 +48,6 @@ struct Claim {
 struct Process {
     name: String,
     settings: Value,
-    reports_settings: bool,
     db: Connection,
     held: Vec<Value>,
     /// The events that its transaction has completed.
@@ -81,7 +78,7 @@ struct Play<'a> {
 impl<'a> Play<'a> {
     fn new(cluster: &'a Cluster, seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let database = defaults::create_database(cluster, defaults::of_seed(seed));
+        let database = cluster.fresh_database_blocking();
         let clock = Clock::repeatable(cluster, &database, START, seed);
         let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::from_micros(100) });
         Self {
@@ -98,7 +95,7 @@ impl<'a> Play<'a> {
             completed: BTreeSet::new(),
             taken_in_parallel: BTreeMap::new(),
             back_in_order: 0,
-            statements: vec![queen_tests::defaults::statement(defaults::name(defaults::of_seed(seed)))],
+            statements: Vec::new(),
         }
     }
 
@@ -148,7 +145,6 @@ impl<'a> Play<'a> {
         let process = Process {
             name: format!("queen-jobs host {}", self.statements.len()),
             settings: settings.clone(),
-            reports_settings: self.random.once_in(2),
             db: Connection::open(&self.driver, self.cluster, &self.database),
             held: Vec::new(),
             completed: Vec::new(),
@@ -166,7 +162,7 @@ impl<'a> Play<'a> {
 
     fn report(&mut self, process: &Process, mut details: Value) {
         details["jobTypes"] = process.settings["handlers"][0]["types"].clone();
-        details["subscriber"] = json!(process.reports_settings.then_some(&process.settings));
+        details["subscriber"] = process.settings.clone();
         let name = &process.name;
         self.call(format!(
             "SET application_name = '{name}'; SELECT queen.report_worker('{name}', 'g', '{{q}}', '{details}')"

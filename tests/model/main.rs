@@ -6,12 +6,12 @@ mod verdict;
 
 mod connection;
 mod coverage;
-mod defaults;
 mod deployments;
 mod history;
 mod ledgers;
 mod neighbours;
 mod options;
+mod preset;
 mod random;
 mod reference;
 mod rights;
@@ -75,7 +75,7 @@ fn histories_keep_the_guarantees() {
             |seed| REGRESSIONS.iter().any(|&other| themes::of_seed(other).name == themes::of_seed(seed).name);
         let seeds = (0..themes::THEMES.len() as u64).filter(|&seed| !is_repeated(seed));
         let seeds: Vec<u64> = seeds.chain(REGRESSIONS.iter().copied()).collect();
-        defaults::assert_mixed(&seeds);
+        preset::assert_mixed(&seeds);
         return side_by_side(seeds.into_iter().chain(fresh_seeds()), run).assert_no_violation();
     }
     let report = side_by_side((0..FIXED_SEEDS).chain(REGRESSIONS.iter().copied()), run);

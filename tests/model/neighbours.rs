@@ -3,7 +3,6 @@
 //! A seed is played twice on the same clock, with and without the steps of the others. The first play is the model of the second.
 
 use crate::connection::{Connection, Driver, Json};
-use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::verdict::{Stop, catch};
@@ -66,7 +65,7 @@ struct Play {
 impl Play {
     fn new(cluster: &Cluster, seed: u64, protection: Protection) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let database = defaults::create_database(cluster, defaults::of_seed(seed));
+        let database = cluster.fresh_database_blocking();
         let mut random = Random::new(seed);
         let clock = Clock::repeatable(cluster, &database, START, seed);
         let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::ZERO });
@@ -116,7 +115,7 @@ impl Play {
             pushed: 0,
             deliveries: 0,
             seen: Vec::new(),
-            statements: vec![queen_tests::defaults::statement(defaults::name(defaults::of_seed(seed)))],
+            statements: Vec::new(),
         };
         play.call(format!("configure('q', '{of_queue}')"));
         play

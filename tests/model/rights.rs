@@ -3,7 +3,6 @@
 //! An administrator changes grants and memberships, with savepoints, rollbacks and two-phase commit. Meanwhile the service
 //! pushes, pops and acknowledges in one long session.
 
-use crate::defaults;
 use crate::random::Random;
 use queen_tests::Cluster;
 use queen_tests::session::Session;
@@ -79,7 +78,7 @@ struct Play {
 
 /// Plays a seed. Returns how many acknowledgments came after a revoke.
 pub async fn play(cluster: &Cluster, seed: u64) -> usize {
-    let database = defaults::create_database(cluster, defaults::of_seed(seed));
+    let database = cluster.fresh_database_blocking();
     let (admin, service) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
     admin.run("DROP ROLE IF EXISTS team, service; CREATE ROLE team; CREATE ROLE service IN ROLE queen_service").await;
     service.run("SET ROLE service").await;

@@ -1,8 +1,8 @@
 //! Runs histories side by side, each in its own thread and cluster, and reports those that fail.
 
 use crate::coverage::Coverage;
-use crate::defaults;
 use crate::history::History;
+use crate::preset::{self, Entrance};
 use crate::verdict::{Stop, catch};
 use queen_tests::Cluster;
 use queen_tests::compare::mask_uuids;
@@ -35,8 +35,8 @@ pub struct Report {
     pub coverage: Coverage,
     /// The steps and answers of a single history, with their times. PostgreSQL draws some ids itself, so all are masked.
     pub trace: String,
-    /// How many have begun with each version of the defaults.
-    histories: BTreeMap<&'static str, usize>,
+    /// How many have had each entrance.
+    histories: BTreeMap<Entrance, usize>,
     undecided: usize,
     failures: Vec<String>,
 }
@@ -58,14 +58,14 @@ impl Report {
         }
         let undecided = usize::from(matches!(ending, Err(Stop::Undecided)));
         let trace = mask_digests(&mask_uuids(&history.trace.join("\n")));
-        let histories = BTreeMap::from([(defaults::name(defaults::of_seed(seed)), 1)]);
+        let histories = BTreeMap::from([(preset::of_seed(seed), 1)]);
         Self { coverage: std::mem::take(&mut history.coverage), trace, histories, undecided, failures }
     }
 
     fn add(&mut self, other: Self) {
         self.coverage.add(other.coverage);
-        for (version, histories) in other.histories {
-            *self.histories.entry(version).or_default() += histories;
+        for (entrance, histories) in other.histories {
+            *self.histories.entry(entrance).or_default() += histories;
         }
         self.undecided += other.undecided;
         self.failures.extend(other.failures);
@@ -75,7 +75,7 @@ impl Report {
         let Self { histories, undecided, failures, coverage, .. } = self;
         let calls: usize = coverage.functions.values().sum();
         let total: usize = histories.values().sum();
-        println!("histories by their defaults: {histories:?}");
+        println!("histories by their entrance: {histories:?}");
         println!("{total} histories with {calls} calls; {undecided} ended early: {:?}", coverage.functions);
         println!("flows have counted {:?}", coverage.flow_outcomes);
         assert!(failures.is_empty(), "QUEEN_MODEL_SEED=<seed> repeats a history:\n{}", failures.join("\n"));

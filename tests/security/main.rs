@@ -1,7 +1,6 @@
 //! Tests of the rights of each role, tenants, hostile search paths, encrypted data and the audit log.
 
 mod calls;
-mod configure;
 mod dead_letters;
 mod default_privileges;
 mod direct_grants;

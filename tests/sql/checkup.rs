@@ -1,6 +1,5 @@
 //! The statements of `queen.checkup()` run as printed, and end their findings.
 
-use queen_tests::defaults::ORIGINAL;
 use queen_tests::{Cluster, shared_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -52,13 +51,13 @@ pub fn each_statement_ends_its_finding() {
         ("track_counts", "off"),
     ]);
     let (name, queue) = (format!(r#""{}""#, ODD.replace('"', r#""""#)), ODD.replace('\'', "''"));
-    cluster.psql("postgres", &format!("ALTER DATABASE {} RENAME TO {name}", cluster.database_with_defaults(ORIGINAL)));
+    cluster.psql("postgres", &format!("ALTER DATABASE {} RENAME TO {name}", cluster.fresh_database_blocking()));
     let neglect = format!(
         r#"SET standard_conforming_strings = on;
            CREATE ROLE app;
-           SELECT queen.configure('{queue}', '{{"maxSize": 5, "deadLetterTo": ".dead"}}'), queen.configure('{queue}.dead');
+           SELECT queen.configure_json('{queue}', '{{"maxSize": 5, "deadLetterTo": ".dead"}}'), queen.configure_json('{queue}.dead', '{{}}');
            SELECT queen.pop('{queue}', 'search'), queen.pop('{queue}', 'billing');
-           SELECT queen.configure('dormant', '{{"retentionEnabled": false, "retentionSeconds": 1, "maxDeliveries": 2}}');
+           SELECT queen.configure_json('dormant', '{{"retentionEnabled": false, "retentionSeconds": 1, "maxDeliveries": 2}}');
            CREATE TABLE product (id int);
            GRANT INSERT ON product TO app;
            CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET standard_conforming_strings = on
@@ -147,21 +146,24 @@ pub fn a_trigger_with_the_rights_of_its_caller_is_mended_too() {
 
 pub fn a_value_that_overrides_the_recommended_defaults_is_a_decision() {
     let cluster = shared_cluster();
-    let database = &cluster.database_with_defaults(ORIGINAL);
-    let create = |queue| {
+    let database = &cluster.fresh_database_blocking();
+    let create = |function, queue| {
         format!(
-            r#"SELECT queen.configure('{queue}', '{{"replayTo": "all"}}'), queen.pop('{queue}', 'a'), queen.pop('{queue}', 'b');"#
+            r#"SELECT queen.{function}('{queue}', '{{"replayTo": "all"}}'), queen.pop('{queue}', 'a'), queen.pop('{queue}', 'b');"#
         )
     };
-    paste(cluster, database, &format!("{} SELECT queen.use_defaults('0.4'); {}", create("old"), create("new")));
+    paste(cluster, database, &(create("configure_json", "old") + &create("configure", "new")));
     assert_eq!(cluster.psql(database, "SELECT subject FROM queen.checkup() WHERE kind = 'shared_replays'"), "old");
 }
 
 pub fn a_tenant_sees_and_mends_only_its_own_queues() {
     let cluster = shared_cluster();
-    let database = &cluster.database_with_defaults(ORIGINAL);
+    let database = &cluster.fresh_database_blocking();
     let admin = &format!("{TENANT} SET ROLE queen_admin;");
-    cluster.psql(database, &format!("SELECT queen.configure('ours'); {admin} SELECT queen.configure('theirs')"));
+    cluster.psql(
+        database,
+        &format!("SELECT queen.configure('ours'); {TENANT} SELECT queen.configure_json('theirs', '{{}}')"),
+    );
     let theirs = findings(cluster, database, admin);
     assert_eq!(theirs.iter().map(|finding| text(finding, "subject")).collect::<Vec<_>>(), ["theirs"; 3]);
     let statements: String = theirs.iter().map(|finding| text(finding, "statement")).collect();

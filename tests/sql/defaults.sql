@@ -1,12 +1,14 @@
--- The recommended defaults, and what checkup says of the queues from before and after them.
+-- The two presets, and what checkup says of their queues.
 \pset format unaligned
-SELECT status FROM queen.push('q.older', '1');
-SELECT count(*) FROM queen.pop('q.older', 'billing');
+SELECT queen.push_batch_json('[{"queue": "q.http", "payload": 1}]') IS NOT NULL AS pushed;
+SELECT count(*) FROM queen.pop('q.http', 'billing');
+SELECT status FROM queen.push('q.sql', '1');
+SELECT count(*) FROM queen.pop('q.sql', 'billing');
 SELECT queen.declare_jobs('q.jobs') ->> 'mode' AS mode;
 SELECT queen.declare_events('q.events', 'billing', '{"handlers": [{"types": ["Paid"]}]}') IS NOT NULL AS declared;
-SELECT queen.use_defaults('0.4');
-SELECT status FROM queen.push('q.newer', '1');
-SELECT count(*) FROM queen.pop('q.newer', 'billing');
-SELECT queen.defaults('q.older') AS older, queen.defaults('q.newer') AS newer;
-SELECT kind, statement FROM queen.checkup() WHERE subject LIKE 'q.%';
+SELECT queen.defaults('q.http') AS http, queen.defaults('q.sql') AS sql;
+SELECT harm, statement FROM queen.checkup() WHERE kind = 'queen_mq_defaults';
+SELECT queen.use_defaults();
+SELECT queen.push_batch_json('[{"queue": "q.later", "payload": 1}]') IS NOT NULL AS pushed;
+SELECT kind, statement FROM queen.checkup() WHERE subject LIKE 'q.%' OR kind = 'queen_mq_defaults';
 SELECT queen.use_defaults(NULL);

@@ -8,7 +8,7 @@
 mod checkup;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::{compare, defaults, shared_cluster};
+use queen_tests::{compare, shared_cluster};
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
@@ -56,9 +56,7 @@ fn scripts() -> Vec<PathBuf> {
 
 fn run(script: &Path) -> Result<(), Failed> {
     let cluster = shared_cluster();
-    let chooses_defaults = std::fs::read_to_string(script)?.contains("queen.use_defaults(");
-    let database =
-        cluster.database_with_defaults(if chooses_defaults { defaults::ORIGINAL } else { defaults::RECOMMENDED });
+    let database = cluster.fresh_database_blocking();
     // Results and errors go to the same file, so that errors appear below their statements.
     let mut output = tempfile()?;
     let status = cluster

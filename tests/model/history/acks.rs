@@ -265,7 +265,7 @@ impl History {
                     is_leased,
                     last_offset,
                     fails_other_partitions: other_partitions > 0,
-                    counting: self.counting(),
+                    counting: self.counting(&state.queues[place.queue]),
                     now: self.now,
                 };
                 outcomes.extend(ordered_acks::outcomes(state, &call));

@@ -3,6 +3,7 @@
 use super::acks::{COLUMNS, item_of_batch};
 use super::pops::Pop;
 use super::{History, Ticket};
+use crate::preset::{self, Entrance};
 use crate::reference::failures::{Ack, Status};
 use crate::reference::ordered_acks::Counting;
 use queen_tests::Cluster;
@@ -25,7 +26,7 @@ pub const BATCH_SITUATIONS: [&str; 13] = [
     "the defaults change during a count of failures",
 ];
 
-/// A history with the defaults 0.6 keeps them for so many steps.
+/// A history that calls `use_defaults` does without it for so many steps.
 const STEPS_BEFORE_FIRST_MOVE: usize = 100;
 const STEPS_BETWEEN_MOVES: usize = 15;
 
@@ -35,20 +36,22 @@ impl History {
         self.run_with_occasional_outages(cluster);
     }
 
-    pub(super) fn counting(&self) -> Counting {
-        if self.defaults >= Some("0.7") { Counting::EachMessage } else { Counting::WholeBatch }
+    pub(super) fn counting(&self, queue: &crate::reference::Queue) -> Counting {
+        let is_shared =
+            queue.is_of_queen_mq && queue.options.text("retryBackoff") == "none" && !self.has_chosen_defaults;
+        if is_shared { Counting::WholeBatch } else { Counting::EachMessage }
     }
 
-    /// Moves between the defaults 0.6 and 0.7, which differ only in their counting. Other transactions stay open.
+    /// Calls `use_defaults`, or withdraws that. Other transactions stay open.
     pub(super) fn move_defaults_if_due(&mut self) {
         let is_due = self.step > STEPS_BEFORE_FIRST_MOVE && self.step.is_multiple_of(STEPS_BETWEEN_MOVES);
-        if !is_due || crate::defaults::of_seed(self.seed) != Some("0.6") {
+        if !is_due || preset::of_seed(self.seed) != Entrance::HttpWithCalls {
             return;
         }
-        let version = if self.defaults == Some("0.6") { "0.7" } else { "0.6" };
+        let version = if self.has_chosen_defaults { "NULL" } else { "" };
         self.current = 0;
-        if self.call(&format!("SELECT count(*) FROM queen.use_defaults('{version}')")).is_some() {
-            self.defaults = Some(version);
+        if self.call(&format!("SELECT count(*) FROM queen.use_defaults({version})")).is_some() {
+            self.has_chosen_defaults = !self.has_chosen_defaults;
             let is_failing = self.committed.places().iter().any(|at| self.committed.position(at).failures.count > 0);
             self.reach("the defaults change during a count of failures", is_failing);
         }

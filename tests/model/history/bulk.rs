@@ -124,8 +124,12 @@ impl History {
     /// Returns the jobs whose time has not come.
     fn later_jobs(&self) -> Vec<Value> {
         self.session().connection.read_rows(
-            r#"SELECT message_id, consumer_group, partition_id, "offset", micros(due_at) AS due
-                 FROM unnest('{scheduled,retrying}'::text[]) s, queen.jobs(s, max_rows => 1000) WHERE due_at > clock_timestamp()"#,
+            r#"SELECT j."messageId" AS message_id, j."group" AS consumer_group, j."partitionId" AS partition_id, j."offset",
+                      micros(j."dueAt") AS due
+                 FROM unnest('{scheduled,retrying}'::text[]) s,
+                      jsonb_to_recordset(queen.list_jobs(jsonb_build_object('state', s), max_rows => 1000, max_ms => 60000)::jsonb -> 'jobs')
+                          j("messageId" uuid, "group" text, "partitionId" uuid, "offset" bigint, "dueAt" timestamptz)
+                WHERE j."dueAt" > clock_timestamp()"#,
         )
     }
 

@@ -89,7 +89,8 @@ impl History {
     /// The law of batches: a message whose next failure could be final shares its lease with no other.
     fn check_lone_message(&mut self, before: &State, pop: &Pop, place: &Place, offsets: &[i64], popped: usize) {
         let position = before.position(place);
-        let narrows = self.counting() == Counting::EachMessage && !before.group_at(place).conflates;
+        let narrows =
+            self.counting(&before.queues[place.queue]) == Counting::EachMessage && !before.group_at(place).conflates;
         let has_failed_one = offsets.first() == Some(&position.next_offset()) && !before.is_parallel(place);
         let is_nearly_final = position.failures.are_nearly_final(before.options_at(place));
         if narrows && has_failed_one && !pop.auto_ack && (is_nearly_final || position.failures.count >= 2) {

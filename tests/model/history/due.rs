@@ -124,7 +124,8 @@ impl History {
         let has_suspect = |place: &Place| {
             let position = before.position(place);
             if position.failures.count > 0 || position.failed_upto.is_some_and(|last| last > position.floor) {
-                let narrows = self.counting() == Counting::EachMessage && !before.group_at(place).conflates;
+                let narrows = self.counting(&before.queues[place.queue]) == Counting::EachMessage
+                    && !before.group_at(place).conflates;
                 if narrows && !pop.auto_ack && !position.is_parallel {
                     return true;
                 }
@@ -148,9 +149,8 @@ impl History {
             let due = self.due_offsets(before, place, self.now);
             let mut keys = BTreeSet::new();
             // A batch ends before a repeated transaction id or an undeliverable message. Without a limit of deliveries,
-            // or before the defaults 0.5, the messages of an expired parallel lease come one at a time.
-            let splits_expired =
-                before.options_at(place).limit("maxDeliveries").is_none() || self.defaults < Some("0.5");
+            // the messages of an expired parallel lease come one at a time.
+            let splits_expired = before.options_at(place).limit("maxDeliveries").is_none();
             let ends_batch = |message: &std::rc::Rc<Message>| {
                 let progress = position.progress(message.offset);
                 !keys.insert(message.key.clone())

@@ -33,7 +33,7 @@ impl History {
                             (SELECT ctid FROM queen.maintenance_progress FOR UPDATE SKIP LOCKED)",
         );
         self.call("CALL queen.run_maintenance(30000)");
-        self.judge_removals(!self.committed.is_compatible);
+        self.judge_removals(true);
     }
 
     /// Returns the number of removed messages.
@@ -146,8 +146,8 @@ impl History {
             }
             is_old = is_old.and(Answer::Maybe);
         }
-        // The recommended defaults also wait for groups that have never read the partition, or are yet to find the queue.
-        let idle_time = options.duration("groupIdleSeconds").filter(|_| self.defaults >= Some("0.5"));
+        // Retention also waits for groups that have never read the partition, or are yet to find the queue.
+        let idle_time = options.duration("groupIdleSeconds");
         let may_have_lapsed = |place: &Place| {
             let group = state.group_at(place);
             let is_unused =
@@ -155,10 +155,7 @@ impl History {
             is_unused && !group.is_paused && !state.is_reader(place)
         };
         let lets_go = |place: &Place| state.position(place).is_settled(message.offset) || may_have_lapsed(place);
-        let is_unwanted = match self.defaults.is_some() {
-            true => Answer::of(places.iter().all(lets_go)).and(Answer::Maybe),
-            false => Answer::Yes,
-        };
+        let is_unwanted = Answer::of(places.iter().all(lets_go)).and(Answer::Maybe);
         let holds_place = |position: Position| position.is_held_up() && position.floor <= message.offset;
         let is_unwanted =
             is_unwanted.and(Answer::of(!places.iter().map(|place| state.position(place)).any(holds_place)));

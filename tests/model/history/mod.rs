@@ -38,7 +38,7 @@ mod work;
 
 use crate::connection::{Connection, Driver};
 use crate::coverage::Coverage;
-use crate::defaults;
+use crate::preset;
 use crate::random::Random;
 use crate::reference::{Name, Place, State};
 use crate::themes::{self, Theme};
@@ -83,8 +83,8 @@ pub struct History {
     /// The first count or status of a view that differed from the model.
     pub wrong_view: Option<String>,
     seed: u64,
-    /// Those that the database has now.
-    defaults: defaults::Version,
+    /// Whether the database has called `use_defaults`, and not withdrawn that.
+    has_chosen_defaults: bool,
     random: Random,
     /// The steps that are left of the theme's current phrase.
     phrase: std::str::SplitWhitespace<'static>,
@@ -118,7 +118,7 @@ pub struct History {
 impl History {
     pub fn new(cluster: &Cluster, seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let database = defaults::create_database(cluster, defaults::of_seed(seed));
+        let database = cluster.fresh_database_blocking();
         let mut random = Random::new(!seed);
         let clock = Clock::repeatable(cluster, &database, START + random.below(60 * SECOND as usize) as i64, seed);
         let statement_time = Duration::from_micros(random.pick(&STATEMENT_MICROS));
@@ -137,7 +137,7 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
-            defaults: defaults::of_seed(seed),
+            has_chosen_defaults: false,
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),
@@ -169,7 +169,7 @@ impl History {
     fn begin_history(&mut self, cluster: &Cluster) {
         self.sessions.resize_with(SESSIONS, || Session::new(self.observer.clone()));
         self.connect(cluster);
-        self.log(&format!("-- defaults: {}", defaults::name(self.defaults)));
+        self.log(&format!("-- entrance: {:?}", preset::of_seed(self.seed)));
         for queue in self.theme.queues {
             self.create_queue(queue);
             self.autocommit();

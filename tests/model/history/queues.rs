@@ -3,6 +3,7 @@
 use super::History;
 use super::work::Hold;
 use crate::options;
+use crate::preset::{self, Entrance};
 use crate::reference::queue_options::Options;
 use crate::reference::{Name, Queue};
 use serde_json::{Map, Value};
@@ -25,12 +26,18 @@ impl History {
 
     fn replace_queue(&mut self, queue: Name, after: &str) {
         let mut given = options::draw_all(&mut self.random, self.theme);
-        if self.defaults.is_some() {
-            // `neighbours.rs` judges the replays for one group.
-            given.insert("replayTo".to_owned(), "all".into());
+        // `neighbours.rs` judges the replays for one group.
+        given.insert("replayTo".to_owned(), "all".into());
+        let is_over_http = preset::of_seed(self.seed) != Entrance::Sql;
+        let is_of_queen_mq = is_over_http && !self.has_chosen_defaults;
+        if !is_over_http {
             given.remove("overlappingPushes");
+        } else if after.is_empty() {
+            // Only such a queue can count for each batch.
+            given.insert("retryBackoff".to_owned(), "none".into());
         }
-        let sql = format!("SELECT queen.configure('{queue}', '{}'){after}", Value::Object(given.clone()));
+        let function = if is_over_http { "configure_json" } else { "configure" };
+        let sql = format!("SELECT queen.{function}('{queue}', '{}')::jsonb{after}", Value::Object(given.clone()));
         let Some(result) = self.call(&sql) else { return };
         let options = self.accept_options(&given, result);
         self.work().pending.retain(|kept| kept.queue != queue);
@@ -47,6 +54,7 @@ impl History {
                 Queue {
                     options: options.clone(),
                     longest_delay: options.delay(),
+                    is_of_queen_mq,
                     partitions,
                     groups,
                     dropped_groups: Default::default(),
@@ -109,14 +117,6 @@ impl History {
             self.coverage.options.entry(name.clone()).or_default().insert(value.to_string());
         }
         Options(Rc::new(result))
-    }
-
-    pub(super) fn set_compatibility(&mut self) {
-        let is_compatible = !self.committed.is_compatible;
-        let release = super::literal(is_compatible.then_some("0.0.1"));
-        if self.call(&format!("SELECT queen.set_compatibility({release})")).is_some() {
-            self.change(move |state| state.is_compatible = is_compatible);
-        }
     }
 
     /// Must change nothing in a complete database.

@@ -89,7 +89,6 @@ const STEPS: &[Step] = &[
     ("drop_queue", 1, FreshSnapshots, History::drop_queue),
     ("maintain", 20, FreshSnapshots, History::maintain),
     ("run_maintenance", 3, Autocommit, History::run_maintenance),
-    ("set_compatibility", 2, Autocommit, History::set_compatibility),
     ("finish_restore", 2, Autocommit, History::finish_restore),
     ("replay_one", 6, FreshSnapshots, History::replay_one),
     ("replay_plan", 2, Autocommit, History::replay_plan),

@@ -1,7 +1,6 @@
 //! Scheduled messages.
 
 use super::pushes::arguments;
-use super::transactions::Mode;
 use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
@@ -17,18 +16,12 @@ impl History {
     }
 
     pub(super) fn debounce(&mut self) {
-        if self.debounces_at_commit() || self.session().mode != Mode::OldSnapshot {
-            let push = self.push_anywhere();
-            self.push_timer(push, Some("t0"));
-        }
-    }
-
-    fn debounces_at_commit(&self) -> bool {
-        self.defaults >= Some("0.6")
+        let push = self.push_anywhere();
+        self.push_timer(push, Some("t0"));
     }
 
     fn push_timer(&mut self, mut push: Push, key: Option<&str>) {
-        let is_unlocked = key.is_some() && self.debounces_at_commit();
+        let is_unlocked = key.is_some();
         let until = key.and(self.random.pick(&[None, None, Some("settled"), Some("started")]));
         if let Some(word) = until {
             (push.key, push.unique) = (Some(word.to_owned()), Some(Unique::Due));

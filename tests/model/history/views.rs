@@ -13,7 +13,7 @@ const QUERIES: [(&str, &str); 7] = [
     (
         "dead_letters",
         r#"SELECT partition_id, "offset", consumer_group, status, retry_count
-                          FROM queen.dlq_list(status => 'all', max_rows => 1000)"#,
+                          FROM queen.dlq_list_v2(status => 'all', max_rows => 1000)"#,
     ),
     ("timers", "SELECT message_id FROM queen.timers"),
     ("schedules", "SELECT queue, name, partition, runs_left, next_run_at <= now() AS is_due FROM queen.schedules"),

@@ -10,7 +10,6 @@ mod operator;
 mod subscriber;
 
 use crate::connection::{Connection, Driver, Json, as_json};
-use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::reference::Name;
@@ -55,9 +54,7 @@ pub const SITUATIONS: [&str; 14] = [
 /// Plays a seed, and returns the [`SITUATIONS`] that it has reached.
 pub fn play(cluster: &Cluster, seed: u64) -> BTreeSet<&'static str> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    // Before 0.5, the group of an ordered subscriber does not block by default.
-    let version = defaults::of_seed(seed).max(Some("0.5"));
-    let database = defaults::create_database(cluster, version);
+    let database = cluster.fresh_database_blocking();
     let clock = Clock::repeatable(cluster, &database, START, seed);
     let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::from_millis(3) });
     let mut play = Play {
@@ -67,7 +64,7 @@ pub fn play(cluster: &Cluster, seed: u64) -> BTreeSet<&'static str> {
         groups: BTreeMap::new(),
         last_number: 0,
         reached: BTreeSet::new(),
-        statements: vec![queen_tests::defaults::statement(defaults::name(version))],
+        statements: Vec::new(),
     };
     if let Err(Stop::Violation(text)) = catch(|| play.run(!seed.is_multiple_of(2))) {
         panic!("{};\n{text}\nQUEEN_MODEL_SEED={seed} repeats this history", play.statements.join(";\n"));

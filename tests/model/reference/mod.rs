@@ -53,8 +53,6 @@ pub struct State {
     pub polls: Vec<Poll>,
     /// By partition id and the name of the group, which they outlast.
     pub substitutes: BTreeMap<(Rc<str>, Name), Vec<blocks::Substitute>>,
-    /// Whether the database behaves like release 0.0.1.
-    pub is_compatible: bool,
 }
 
 /// A dropped duplicate, or a replaced timer.
@@ -80,6 +78,8 @@ pub struct Queue {
     pub options: Options,
     /// The longest time for which the options have ever held back new messages.
     pub longest_delay: i64,
+    /// Whether it has the preset of Queen MQ.
+    pub is_of_queen_mq: bool,
     pub partitions: BTreeMap<Name, Partition>,
     pub groups: BTreeMap<Name, Group>,
     /// These start anew here, whatever they have polled.

@@ -104,7 +104,7 @@ async fn a_protected_payload_is_neither_shown_nor_searched() {
     scene.admin("BEGIN; SELECT queen.limit_to('<role>')").await;
     assert_eq!(scene.admin(&questions).await, "f|0|0|f");
     scene.admin("COMMIT; GRANT queen_viewer TO <role>").await;
-    assert!(!scene.allowed("SELECT queen.dlq('q'); SELECT queen.dlq_export('q')").await.contains("classified"));
+    assert!(!scene.allowed("SELECT queen.dlq('q'); SELECT queen.dlq_export_v2('q')").await.contains("classified"));
 }
 
 #[tokio::test]

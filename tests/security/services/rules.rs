@@ -106,9 +106,6 @@ async fn a_wide_right_widens_only_its_own_functions_and_checkup_names_it() {
     scene.admin("SELECT queen.grant('consume, declare', 'q', '<role>')").await;
     scene.allowed("SELECT queen.pop_jobs('q', settings => '{}')").await;
     assert_eq!(scene.admin("SELECT queen.job_setup('q') -> 'isDeclared'").await, "true");
-
-    scene.admin("GRANT queen_sidecar TO <role>").await;
-    scene.refused(r#"SELECT queen.configure('q', '{"retentionSeconds": 1}')"#).await;
 }
 
 #[tokio::test]
@@ -157,7 +154,7 @@ async fn all_groups_of_ones_own_queue_allow_no_mark_for_a_neighbour_in_a_shared_
 #[tokio::test]
 async fn a_pop_of_a_namespace_reads_and_holds_only_the_granted_queues() {
     let scene = Scene::new().await;
-    scene.admin("SELECT queen.use_defaults('0.5'); SELECT queen.grant('consume', 'shop.own*', '<role>')").await;
+    scene.admin("SELECT queen.grant('consume', 'shop.own*', '<role>')").await;
     let pop = "SELECT queue FROM queen.pop_matching('shop', NULL, 'g', 9, 9, subscription_mode => 'new')";
     scene.allowed(pop).await;
     for call in [
