@@ -1,5 +1,4 @@
--- The row types that the SQL functions return. Programs depend on the names and the order of columns, so add new
--- columns at the end.
+-- The row types that the SQL functions return. Add new columns at the end, because programs may read them by position.
 
 CREATE TYPE queen.push_result AS (
     index          int,

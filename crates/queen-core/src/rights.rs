@@ -6,7 +6,7 @@ use crate::names::{MAX_NAME_CHARS, MAX_SHOWN_CHARS, cut};
 /// The pattern that matches every name.
 pub const ALL: &str = "*";
 
-/// The options that a service may pass to `queen.configure`, because released libraries set them in that way.
+/// The options that a service may pass to `queen.configure`, which are those that a worker decides.
 pub const OPTIONS_OF_WORKERS: [&str; 6] =
     ["deadLetterTo", "deadlines", "maxDeliveries", "parallel", "rateLimit", "ratePeriodSeconds"];
 

@@ -16,7 +16,7 @@ use std::cell::Cell;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Services {
     Checked,
-    /// Checked, except in a cursor that a wide role has opened. Programs of 0.5.0 hand such cursors to services.
+    /// Checked, except in a cursor that a wide role has opened. So a definer can hand a list to a service.
     Managed,
     Refused,
 }

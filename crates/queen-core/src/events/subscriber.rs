@@ -29,7 +29,7 @@ pub struct Subscriber {
     attempts: Option<i32>,
     rate: Option<(i32, i32)>,
     key_concurrency: Option<i32>,
-    /// `None` keeps the group's value, so that a process with an older library changes nothing.
+    /// `None` keeps the group's value.
     pub block_on_dead_letter: Option<bool>,
     /// The group whose repairs and discards a new group gets.
     pub rebuild_of: Option<String>,

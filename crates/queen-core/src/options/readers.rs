@@ -1,6 +1,6 @@
 //! The kinds of values that queue options have. Each kind reads a value, and states the same rule as a JSON Schema.
 
-use super::{DeadLetterPayload, Jitter, OptionsError};
+use super::{Jitter, OptionsError};
 use crate::failure::classify::{Class, MAX_CODE_CHARS, MAX_RULES, Rule, Rules};
 use crate::input::number;
 use crate::names::{MAX_NAME_CHARS, MAX_SHOWN_CHARS, check_queue, cut};
@@ -110,19 +110,6 @@ impl<T: DeserializeOwned> Reader<T> for Word {
 
     fn schema(&self) -> Value {
         json!({"type": "string", "enum": self.0})
-    }
-}
-
-/// A [`Word`] that may also be written as `{"keep": null}`, which released versions accept.
-pub(super) struct PayloadWord(pub Word);
-
-impl Reader<DeadLetterPayload> for PayloadWord {
-    fn read(&self, name: &'static str, value: &Value) -> Result<DeadLetterPayload, OptionsError> {
-        DeadLetterPayload::deserialize(value).or_else(|_| self.0.read(name, value))
-    }
-
-    fn schema(&self) -> Value {
-        Reader::<DeadLetterPayload>::schema(&self.0)
     }
 }
 

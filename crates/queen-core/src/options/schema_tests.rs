@@ -99,5 +99,5 @@ fn released_options_keep_their_order_defaults_and_audit() {
 fn a_refused_word_is_answered_with_the_allowed_ones() {
     let error = QueueOptions::default().merge(r#"{"parallel": {"all": null}}"#, Mode::Merge).unwrap_err();
     assert!(error.to_string().ends_with(r#": "none", "default" or "all" is allowed"#), "{error}");
-    assert_eq!(stored("deadLetterPayload", r#"{"redact": null}"#), Some(json!("redact")));
+    assert_eq!(stored("deadLetterPayload", r#"{"redact": null}"#), None);
 }

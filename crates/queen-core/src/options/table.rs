@@ -10,8 +10,7 @@
 
 use super::declaration::{Audit, Declaration, Effect, Section, queue_options};
 use super::readers::{
-    Clamped, Flag, FunctionName, Label, PathList, PayloadWord, QueueOrSuffix, Reader, RuleList, Share, SinkName,
-    Within, Word,
+    Clamped, Flag, FunctionName, Label, PathList, QueueOrSuffix, Reader, RuleList, Share, SinkName, Within, Word,
 };
 use super::{Backoff, DeadLetterPayload, Jitter, MAX_LEASE_SECONDS, OptionsError, Overlap, Parallel, ReplayTo};
 use crate::failure::classify::Rule;
@@ -117,7 +116,7 @@ queue_options! {
 
     /// How a dead letter [stores its payload](options.md#redaction).
     "deadLetterPayload" => dead_letter_payload: DeadLetterPayload = DeadLetterPayload::Keep,
-        PayloadWord(Word(&["keep", "redact", "encrypt"])), DeadLetters, audit: Audit::Values;
+        Word(&["keep", "redact", "encrypt"]), DeadLetters, audit: Audit::Values;
 
     /// Paths that redaction keeps, such as `$.order.id` or `$.items[*].sku`.
     "redactionAllow" => redaction_allow: Vec<String> = Vec::new(), PathList, DeadLetters, audit: Audit::Values;
