@@ -12,6 +12,7 @@
 //! `sessions/` has longer examples in the same form, which are only tests.
 
 mod examples;
+mod existing_queue;
 mod imports;
 mod links;
 mod markdown;
@@ -28,7 +29,7 @@ fn main() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let name_of = |document: &Path| document.strip_prefix(&root).unwrap_or(document).display().to_string();
     let mut trials = Vec::from(imports::trials());
-    trials.push(removed_functions::trial());
+    trials.extend([existing_queue::trial(), removed_functions::trial()]);
     for document in links::markdown_files(&root) {
         let name = name_of(&document);
         if name == "README.md" || name.starts_with("docs/") || name.starts_with("tests/docs/") {
