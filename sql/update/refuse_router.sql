@@ -1,9 +1,9 @@
 -- The updates of queen and queen_shards refuse a router of 0.8.0 or earlier, whose functions forward calls to the shards.
 DO $router$
 BEGIN
-    -- Without that extension, any role that may create a schema could have a view of this name. With its version
-    -- 0.9.0, the row comes from a restored dump, and the functions are queen's own.
-    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'queen_shards' AND extversion <> '0.9.0') THEN
+    -- Without that extension, any role that may create a schema could have a view of this name. Without that function,
+    -- the row comes from a restored dump, and queen's functions are its own.
+    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'queen_shards') AND to_regproc('queen_shards.set_router') IS NOT NULL THEN
         IF EXISTS (SELECT FROM queen_shards.setup WHERE this IS NULL) THEN
             RAISE EXCEPTION 'this database is a router, and queen has no routers since 0.9.0'
                   USING ERRCODE = 'object_not_in_prerequisite_state',

@@ -6,7 +6,7 @@ use eyre::Result;
 use std::path::Path;
 
 const NAME: &str = "queen_shards";
-/// It does not follow the version of queen. The control file and `sql/update/refuse_router.sql` name it, too.
+/// It does not follow the version of queen. The control file names it, too.
 const VERSION: &str = "0.9.0";
 
 /// Returns the control file, the install scripts of all versions, and a script that leads from each to the last.
