@@ -138,6 +138,11 @@ impl<'a> Consumer<'a> {
         let count: i64 = sql.query_one("SELECT count(*) FROM queen.queue", &[]).await.expect("queues").get(0);
         let queue = format!("q{count}");
         sql.execute("SELECT queen.configure($1, $2)", &[&queue, options]).await.expect("valid options");
+        Self::of_queue(sql, queue, reporting, script).await
+    }
+
+    /// As [`Self::of_new_queue`], for an empty queue that the test has created.
+    pub async fn of_queue(sql: &'a Client, queue: String, reporting: Reporting, script: Script) -> Self {
         sql.execute("SELECT queen.configure_group($1, $2)", &[&queue, &GROUP]).await.expect("a group");
         Self { sql, http: None, queue, reporting, batch: 200, keys_per_lease: 1, script, history: History::default() }
     }

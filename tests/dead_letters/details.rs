@@ -165,7 +165,7 @@ async fn dead_letters_can_be_joined_with_business_tables() {
     session.run("CREATE TABLE shop_order (id text PRIMARY KEY, total numeric); INSERT INTO shop_order VALUES ('a', 120), ('b', 30), ('c', 7)")
         .await;
     file_dead_letters(&session, "q", &["a", "b"]).await;
-    let affected_orders = "SELECT count(*), sum(o.total) FROM queen.dlq_list('q', max_rows => 1000) d
+    let affected_orders = "SELECT count(*), sum(o.total) FROM queen.dlq_list_v2('q', max_rows => 1000) d
                   JOIN shop_order o ON o.id = d.payload ->> 'order'";
     assert_eq!(query_text(&session, affected_orders).await, "2|150");
 }
@@ -189,7 +189,7 @@ async fn the_documented_cleanup_deletes_old_dead_letters_except_pending_ones() {
         .expect("the document contains the cleanup");
     session.run(retention).await;
     let remaining =
-        "SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id) FROM queen.dlq_list(status => 'all')";
+        "SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id) FROM queen.dlq_list_v2(status => 'all')";
     assert_eq!(session.one(remaining).await, "new undecided");
 }
 
@@ -201,7 +201,7 @@ async fn the_audit_event_of_a_repair_has_the_hashes_of_both_payloads() {
     file_dead_letters(&session, "q", &["a"]).await;
     session.run("SELECT queen.dlq_repair(id, '{\"order\": \"b\"}', 'typing error') FROM queen.dlq()").await;
     let hashes =
-        "SELECT e.detail ->> 'originalPayloadHash' = (SELECT payload_hash FROM queen.dlq_list(status => 'all')),
+        "SELECT e.detail ->> 'originalPayloadHash' = (SELECT payload_hash FROM queen.dlq_list_v2(status => 'all')),
                          e.detail ->> 'payloadHash' = encode(sha256('{\"order\": \"b\"}'), 'hex')
                     FROM queen.dlq_events() e WHERE e.action = 'repaired'";
     assert_eq!(query_text(&session, hashes).await, "t|t");

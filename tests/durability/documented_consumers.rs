@@ -28,7 +28,6 @@ fn code_block(document: &'static str, language: &str, word: &str) -> &'static st
 async fn create_bank() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
-    session.run(code_block(TUTORIAL, "sql", "use_defaults")).await;
     let sql = code_block(CONSUMERS, "sql", "CREATE FUNCTION book_one");
     let end = sql.find("SELECT status FROM queen.push").expect("the example's payment");
     session.run(&sql[..end]).await;
@@ -326,7 +325,6 @@ async fn payment_that_kills_its_consumer_becomes_a_dead_letter_if_the_pop_commit
 async fn create_shop() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
-    session.run(code_block(TUTORIAL, "sql", "use_defaults")).await;
     session.run(code_block(TUTORIAL, "sql", "CREATE TABLE shop_order")).await;
     let sql = code_block(TUTORIAL, "sql", "CREATE FUNCTION bill_one");
     session.run(&sql[..sql.find("SELECT bill_one()").expect("the example's call")]).await;

@@ -52,7 +52,7 @@ async fn pushes_work_again_after(remedy: &[&str]) {
     let Some(disk) = SmallDisk::mount(&cluster, "size=24m") else { return };
     cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
     cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
-    cluster.psql("shop", &queen_tests::defaults::installation());
+    cluster.psql("shop", "CREATE EXTENSION queen");
     let session = Session::open(&cluster, "shop").await;
     // Deleting these would need a temporary file with so little memory.
     session
@@ -122,7 +122,7 @@ async fn free_a_disk_with_many_partitions(are_idle: bool) {
     let Some(disk) = SmallDisk::mount(&cluster, if are_idle { "size=160m" } else { "size=96m" }) else { return };
     cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
     cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
-    cluster.psql("shop", &queen_tests::defaults::installation());
+    cluster.psql("shop", "CREATE EXTENSION queen");
     cluster.psql("shop", "SELECT queen.pop('q'), queen.push('other', '1')");
     let session = Session::open(&cluster, "shop").await;
     session.run("SET statement_timeout = '10 min'").await;
@@ -161,12 +161,11 @@ async fn free_a_disk_with_many_partitions(are_idle: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_low_disk_is_a_problem_that_names_the_longest_queues_of_the_tenant() {
-    queen_tests::defaults::pin_original("the problem disk_low is");
     let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("queen.low_disk_percent", "15")]);
     let Some(disk) = SmallDisk::mount(&cluster, "size=40m") else { return };
     cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
     cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
-    cluster.psql("shop", &queen_tests::defaults::installation());
+    cluster.psql("shop", "CREATE EXTENSION queen");
     let session = Session::open(&cluster, "shop").await;
     session.append("orders", "p", &["a", "b", "c"]).await;
     session.append("mails", "p", &["d", "e"]).await;
@@ -182,11 +181,7 @@ async fn a_low_disk_is_a_problem_that_names_the_longest_queues_of_the_tenant() {
     leave_free(17).await;
     assert_eq!(problem("severity").await, "");
     leave_free(13).await;
-    assert_eq!(problem("severity").await, "info");
-    for (defaults, severity) in [("0.4", "info"), ("0.5", "warning")] {
-        session.run(&format!("SELECT queen.use_defaults('{defaults}')")).await;
-        assert_eq!(problem("severity").await, severity);
-    }
+    assert_eq!(problem("severity").await, "warning");
     leave_free(4).await;
     assert_eq!(problem("severity || ' ' || queue").await, "critical orders");
     let queues = "substring(description FROM 'longest queues: (.*)')";

@@ -121,7 +121,6 @@ async fn problems_names_the_transaction_that_holds_overdue_messages() {
 
 #[tokio::test]
 async fn problems_names_the_transaction_of_a_first_pop() {
-    queen_tests::defaults::pin(queen_tests::defaults::RECOMMENDED, "a new group starts at");
     let cluster = shared_cluster();
     for (preparation, partition) in [
         ("", "NULL"),

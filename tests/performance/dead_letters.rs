@@ -51,7 +51,7 @@ impl DeadLetters {
         let middle = backend
             .client
             .query_one(
-                "SELECT page_cursor FROM queen.dlq_list(\"to\" => clock_timestamp() - interval '12 hours', max_rows => 1)",
+                "SELECT page_cursor FROM queen.dlq_list_v2(\"to\" => clock_timestamp() - interval '12 hours', max_rows => 1)",
                 &[],
             )
             .await;
@@ -86,16 +86,16 @@ async fn compare_queries_with(dead_letters: usize) {
     let mut report = Report::default();
     for sql in [
         "SELECT * FROM queen.dlq()",
-        "SELECT * FROM queen.dlq_list(max_rows => 100)",
-        "SELECT * FROM queen.dlq_list(after => 'MIDDLE', max_rows => 100)",
-        "SELECT * FROM queen.dlq_list('orders', 'g1', 'poison', max_rows => 20)",
-        "SELECT * FROM queen.dlq_list(error_code => 'C4', status => 'discarded', max_rows => 20)",
-        "SELECT * FROM queen.dlq_list(fingerprint => md5('f2'), after => 'MIDDLE', max_rows => 20)",
+        "SELECT * FROM queen.dlq_list_v2(max_rows => 100)",
+        "SELECT * FROM queen.dlq_list_v2(after => 'MIDDLE', max_rows => 100)",
+        "SELECT * FROM queen.dlq_list_v2('orders', 'g1', 'poison', max_rows => 20)",
+        "SELECT * FROM queen.dlq_list_v2(error_code => 'C4', status => 'discarded', max_rows => 20)",
+        "SELECT * FROM queen.dlq_list_v2(fingerprint => md5('f2'), after => 'MIDDLE', max_rows => 20)",
         "SELECT queen.dlq_list_json('orders', max_rows => 100)",
         "SELECT queen.dlq_count('orders')",
         "SELECT queen.dlq_count(fingerprint => md5('f2'), status => 'all')",
         "SELECT * FROM queen.dlq_stats()",
-        "SELECT * FROM queen.dlq_failures()",
+        "SELECT * FROM queen.dlq_failures_v2()",
         "SELECT * FROM queen.dlq_depth",
         "SELECT * FROM queen.dlq_list_v2(partition => '4')",
         "SELECT * FROM queen.dlq_failures_v2(partition => '4')",

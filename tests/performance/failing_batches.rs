@@ -2,7 +2,6 @@
 
 use crate::support::{Backend, cluster};
 use crate::wal_records::records;
-use queen_tests::batch_law;
 
 /// The lowest number of these rounds counts, as in `wal_records.rs`.
 const ROUNDS: usize = 5;
@@ -18,7 +17,6 @@ async fn complete_batch(backend: &Backend) -> (i64, u64) {
 
 #[tokio::test]
 async fn completing_a_part_of_a_failed_batch_writes_no_more_than_completing_any_batch() {
-    batch_law::pin_defaults();
     let backend = Backend::open(&cluster().fresh_database().await).await;
     backend.run(r#"SELECT queen.configure('orders', '{"retryBackoff": "none"}')"#).await;
     backend.run("SELECT queen.push_many('orders', array_fill('1'::jsonb, '{1000}'), 'ada')").await;

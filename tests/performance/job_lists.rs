@@ -23,19 +23,17 @@ async fn scheduled_jobs_are_listed_and_found_without_reading_the_others() {
         with_timers(if is_long { 10_000 } else { 2000 }).await,
         with_timers(if is_long { 1_000_000 } else { 20_000 }).await,
     ];
-    let middle =
-        "(SELECT page_cursor FROM queen.scheduled_job('q', (SELECT lpad((max(timer_key)::int / 2)::text, 7, '0')
-                     FROM queen.timer WHERE tenant = queen.current_tenant() AND queue = 'q'), false))";
+    let page = |filter: &str, after: &str, rows: &str| {
+        format!(r#"queen.list_jobs('{{"state": "scheduled"{filter}}}', {after}, {rows}, 600000)"#)
+    };
+    let middle = page("", "NULL", "(SELECT least(count(*) / 2, 10000)::int FROM queen.timer)") + " ->> 'next'";
+    let jobs = |filter: &str, after: &str| format!("FROM json_array_elements({} -> 'jobs')", page(filter, after, "10"));
     let id = "lpad('77', 32, '0')::uuid";
     let mut calls = vec![
-        ("the first page", "FROM queen.jobs('scheduled', max_rows => 10)".to_owned(), 10),
-        ("a page of a small queue", "FROM queen.jobs('scheduled', 'rare', max_rows => 10)".to_owned(), 10),
-        ("a later page", "FROM queen.jobs('scheduled', NULL, NULL, current_setting('test.after'), 10)".to_owned(), 10),
-        (
-            "a later page of a queue",
-            "FROM queen.jobs('scheduled', 'q', NULL, current_setting('test.after'), 10)".to_owned(),
-            10,
-        ),
+        ("the first page", jobs("", "NULL"), 10),
+        ("a page of a small queue", jobs(r#", "queue": "rare""#, "NULL"), 10),
+        ("a later page", jobs("", "current_setting('test.after')"), 10),
+        ("a later page of a queue", jobs(r#", "queue": "q""#, "current_setting('test.after')"), 10),
         ("one job", format!("WHERE queen.job('q', {id}) IS NOT NULL"), 1),
         ("a search by key", "FROM json_array_elements(queen.find_jobs('0000077') -> 'scheduled')".to_owned(), 1),
         ("a search by id", format!("FROM json_array_elements(queen.find_jobs({id}::text) -> 'scheduled')"), 1),
@@ -72,8 +70,11 @@ async fn with_received(idle: usize, retries: usize) -> Backend {
                     queen.pop(name, batch => least(n, 1))"
         ),
         "SELECT queen.pop(q, batch => 99, max_partitions => 0, lease_seconds => 3600) FROM unnest('{idle,failing}'::text[]) q".into(),
-        "SELECT set_config('test.after', page_cursor, false), set_config('test.id', message_id::text, false)
-           FROM (SELECT * FROM queen.jobs('retrying', 'failing', max_rows => 10000) ORDER BY due_at DESC OFFSET 20 LIMIT 1) j".into(),
+        format!(
+            r#"SELECT set_config('test.after', page ->> 'next', false),
+                      set_config('test.id', page #>> '{{jobs,-1,messageId}}', false)
+                 FROM queen.list_jobs('{{"queue": "failing", "state": "retrying"}}', NULL, {retries} - 20, 600000) page"#
+        ),
         "VACUUM queen.delivery, queen.ready, queen.cursor, queen.parallel_cursor".into(),
     ] {
         backend.run(&statement).await;
@@ -84,15 +85,13 @@ async fn with_received(idle: usize, retries: usize) -> Backend {
 #[tokio::test]
 async fn running_and_retrying_jobs_are_listed_without_reading_idle_partitions_or_other_retries() {
     let [few, many] = [with_received(400, 400).await, with_received(2000, 2000).await];
-    let mut calls =
-        vec![("FROM queen.jobs('retrying', 'failing', NULL, current_setting('test.after'), 10)".to_owned(), 10)];
+    let page = |queue: &str, state: &str, after: &str| {
+        let filter = format!(r#"'{{"queue": "{queue}", "state": "{state}"}}'"#);
+        (format!("FROM json_array_elements(queen.list_jobs({filter}, {after}, 10, 600000) -> 'jobs')"), 10)
+    };
+    let mut calls = vec![page("failing", "retrying", "current_setting('test.after')")];
     for queue in ["idle", "failing"] {
-        for state in ["running", "retrying"] {
-            let filter = format!(r#"'{{"queue": "{queue}", "state": "{state}"}}'"#);
-            calls.push((format!("FROM queen.jobs('{state}', '{queue}', max_rows => 10)"), 10));
-            calls
-                .push((format!("FROM json_array_elements(queen.list_jobs({filter}, NULL, 10, 600000) -> 'jobs')"), 10));
-        }
+        calls.extend(["running", "retrying"].map(|state| page(queue, state, "NULL")));
     }
     let mut report = Report::default();
     for (call, rows) in &calls {

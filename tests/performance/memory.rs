@@ -44,7 +44,7 @@ async fn lists_of_4_and_40_large_messages_need_the_same_memory() {
         "queen.partitions p CROSS JOIN queen.read(p.partition_id, 0) WHERE p.queue = 'large'",
         "queen.pop('large', 'g', batch => 1000, subscription_mode => 'all')",
         "queen.dlq()",
-        "queen.dlq_list()",
+        "queen.dlq_list_v2()",
     ] {
         // A pop returns at most 64 MiB.
         let rows = if sql.contains("pop") { 16 } else { 40 };

@@ -52,7 +52,7 @@ async fn monitoring_reads_under_two_buffers_for_each_key_that_is_blocked_behind_
 #[tokio::test]
 async fn a_large_replay_for_one_group_holds_up_no_other() {
     let database = cluster().fresh_database().await;
-    let backend = outage(&database, &["events", "batches", "plain", "stopped", "older"]).await;
+    let backend = outage(&database, &["events", "batches", "plain", "stopped"]).await;
     backend.run(REPLAY).await;
     let producer = Backend::open(&database).await;
     let push = || producer.run("SELECT queen.push('other', '1')");
@@ -87,9 +87,6 @@ async fn a_large_replay_for_one_group_holds_up_no_other() {
     for expected in [1, 1, 1, 0] {
         assert_eq!(pop("plain", 1).await, expected, "a pop is never empty while a message is due");
     }
-
-    backend.run("SELECT queen.use_defaults('0.5')").await;
-    assert_eq!(pop("older", 10).await, 3, "older defaults fill the batch");
 
     backend.run("SET queen.automatic_maintenance = on; UPDATE queen.maintenance_progress SET due_at = now()").await;
     backend.run("CALL queen.run_maintenance(600000)").await;

@@ -1,7 +1,6 @@
 //! Single messages write few WAL records. `docs/internals/architecture.md` contains the same numbers.
 
 use crate::support::{Backend, cluster};
-use queen_tests::defaults;
 use tokio_postgres::SimpleQueryMessage;
 
 /// Rounds of each measurement. The lowest number counts, because now and then PostgreSQL also removes old row versions
@@ -26,9 +25,10 @@ pub async fn records(backend: &Backend, statement: &str) -> u64 {
 }
 
 /// Pushes, pops and acknowledges one message several times. Returns the lowest number of records of each call.
-async fn records_of_one_message(parallel: &str, waiting: usize) -> [u64; 3] {
+async fn records_of_one_message(parallel: &str, overlapping_pushes: &str, waiting: usize) -> [u64; 3] {
     let backend = Backend::open(&cluster().fresh_database().await).await;
-    backend.run(&format!(r#"SELECT queen.configure('orders', '{{"parallel": "{parallel}"}}')"#)).await;
+    let options = serde_json::json!({"parallel": parallel, "overlappingPushes": overlapping_pushes});
+    backend.run(&format!("SELECT queen.configure('orders', '{options}')")).await;
     // The first calls create the partition and the group.
     for call in std::iter::repeat_n(PUSH, waiting + 1).chain([POP, ACK]) {
         backend.run(call).await;
@@ -44,21 +44,19 @@ async fn records_of_one_message(parallel: &str, waiting: usize) -> [u64; 3] {
 
 #[tokio::test]
 async fn message_in_a_drained_partition_writes_few_wal_records() {
-    assert_eq!(records_of_one_message("none", 0).await, [4, 2, 3]);
-    defaults::pin_original("overlappingPushes");
-    assert_eq!(records_of_one_message("none", 0).await, [5, 2, 3]);
+    assert_eq!(records_of_one_message("none", "all", 0).await, [4, 2, 3]);
+    assert_eq!(records_of_one_message("none", "parallel", 0).await, [5, 2, 3]);
 }
 
 #[tokio::test]
 async fn message_in_a_full_queue_writes_few_wal_records() {
-    assert_eq!(records_of_one_message("none", 100).await, [2, 2, 2]);
-    defaults::pin_original("overlappingPushes");
-    assert_eq!(records_of_one_message("none", 100).await, [3, 2, 2]);
+    assert_eq!(records_of_one_message("none", "all", 100).await, [2, 2, 2]);
+    assert_eq!(records_of_one_message("none", "parallel", 100).await, [3, 2, 2]);
 }
 
 #[tokio::test]
 async fn message_in_a_full_parallel_partition_writes_few_wal_records() {
-    let [push, pop, ack] = records_of_one_message("all", 100).await;
+    let [push, pop, ack] = records_of_one_message("all", "all", 100).await;
     // A pop writes 5 records. Every 100 ms, it also writes one delivery hint and moves another, which takes 5 more.
     assert!(push == 2 && pop <= 10 && ack == 1, "{push}, {pop}, {ack}");
 }

@@ -3,7 +3,7 @@
 use queen_tests::frozen::Frozen;
 use queen_tests::session::{Session, sqlstate};
 use queen_tests::stopped_commit::StoppedCommit;
-use queen_tests::{Cluster, NO_BACKGROUND_WORKER, defaults, shared_cluster};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER, shared_cluster};
 
 const HOLD: &str = "BEGIN; SELECT queen.push('q', '0'), queen.flush()";
 /// A push that no other session can store.
@@ -141,12 +141,12 @@ async fn a_waiter_gets_a_lock_that_its_holder_always_takes_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn problems_name_the_option_when_commits_keep_queueing() {
-    defaults::pin_original("overlappingPushes");
     // Other databases have other clocks, and could take the partition's slot.
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let [observer, holder, waiter] = open(&cluster, &cluster.database_with_stopped_clock()).await;
     let push = "SELECT queen.push('it''s', '1', 'one')";
     let problems = "FROM queen.problems() WHERE kind = 'commits_queue_up'";
+    observer.run(r#"SELECT queen.configure('it''s', '{"overlappingPushes": "parallel"}')"#).await;
     observer.run(push).await;
     let others = [waiter, observer.clone()];
     for round in 0..55 {

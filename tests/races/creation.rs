@@ -1,7 +1,6 @@
 //! Several transactions create partitions of one queue at the same time.
 
 use crate::first_contact::{drain, sessions};
-use queen_tests::defaults;
 use queen_tests::session::{Session, batch};
 
 fn push(partition: &str, id: &str) -> String {
@@ -14,9 +13,9 @@ async fn count_partitions(session: &Session) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uncommitted_partition_does_not_block_the_creation_of_another() {
-    defaults::pin_original("a new group starts at");
     for (first, second) in [("a", "b"), ("b", "a")] {
         let s = sessions(3).await;
+        s[0].run("SET queen.default_subscription_mode = 'new'").await;
         s[0].append("q", "old", &["before"]).await;
         s[1].run(&format!("BEGIN; {}", push(first, "first"))).await;
         let (other, waits) = s[2].start_and_watch(&s[0], &push(second, "second")).await;

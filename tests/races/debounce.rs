@@ -1,4 +1,4 @@
-//! With the defaults 0.6, a push with a `timer_key` writes its timer at the commit.
+//! A push with a `timer_key` writes its timer at the commit.
 
 use queen_tests::session::{Session, sqlstate};
 use queen_tests::shared_cluster;
@@ -13,7 +13,6 @@ async fn sessions<const N: usize>() -> [Session; N] {
     for _ in 0..N {
         sessions.push(Session::open(cluster, &database).await);
     }
-    sessions[0].run(&queen_tests::defaults::recommended()).await;
     std::array::from_fn(|_| sessions.remove(0))
 }
 
@@ -81,12 +80,11 @@ async fn a_write_skew_of_the_application_still_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn older_defaults_and_timers_json_lock_the_timer_at_once() {
+async fn timers_json_locks_the_timer_at_once() {
     let [a, b, observer] = sessions().await;
     let json = r#"queen.timers_json('[{"op": "schedule", "queue": "q", "timerKey": "k", "delayMs": 9000, "txn": "t", "payload": "MQ=="}]')"#;
     let after_push = format!("{}, {json}", push("k", 0));
-    for (version, call) in [("0.6", json), ("0.6", after_push.as_str()), ("0.5", push("k", 1).as_str())] {
-        a.run(&format!("SELECT queen.use_defaults('{version}')")).await;
+    for call in [json, &after_push] {
         assert_eq!(a.one(&format!("BEGIN; SELECT {call}; {TIMERS}")).await, "k=1");
         let (second, waits) = b.start_and_watch(&observer, &format!("SELECT {}", push("k", 2))).await;
         assert!(waits);
@@ -172,7 +170,7 @@ async fn a_savepoint_undoes_later_pushes_and_early_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_calls_of_the_transaction_have_the_same_results_as_with_older_defaults() {
+async fn other_calls_of_the_transaction_have_the_same_results_as_after_a_flush() {
     let [a] = sessions().await;
     let without_lock = [
         "queen.job_state('q', :new)",
@@ -195,15 +193,18 @@ async fn other_calls_of_the_transaction_have_the_same_results_as_with_older_defa
     ];
     for call in without_lock.iter().chain(&with_lock) {
         let mut results = Vec::new();
-        for version in ["0.5", "0.6"] {
-            a.run(&format!("SELECT queen.use_defaults('{version}'); SELECT queen.configure('q', '{{}}')")).await;
+        for flushes in [true, false] {
+            a.run("SELECT queen.configure('q')").await;
             let mut sql = call.replace(":stored", &format!("'{}'", debounce(&a, "k", 1).await));
             a.run("BEGIN").await;
             for (name, payload) in [(":replaced", 2), (":new", 3)] {
                 sql = sql.replace(name, &format!("'{}'", debounce(&a, "k", payload).await));
+                if flushes {
+                    a.run("SELECT queen.flush()").await;
+                }
             }
             let answer = a.one(&format!("SELECT {sql}")).await;
-            assert_eq!(has_written(&a).await, version == "0.5" || with_lock.contains(call), "{call}");
+            assert_eq!(has_written(&a).await, flushes || with_lock.contains(call), "{call}");
             a.run("COMMIT").await;
             results.push((answer, a.rows("SELECT payload, due_at > now() FROM queen.timer").await));
         }

@@ -1,7 +1,6 @@
 //! The first pop of a group while others push, and many consumers at the same time. Each group gets every message once.
 
 use crate::many_producers::Random;
-use queen_tests::defaults;
 use queen_tests::session::{Session, batch};
 use queen_tests::shared_cluster;
 use std::collections::{HashMap, HashSet};
@@ -334,9 +333,9 @@ async fn concurrent_producers_and_consumers_deliver_every_message_once_per_group
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uncommitted_first_pop_of_a_group_does_not_block_other_pops() {
-    defaults::pin_original("a new group starts at");
     for end in ["COMMIT", "ROLLBACK"] {
         let s = sessions(3).await;
+        s[2].run("SET queen.default_subscription_mode = 'new'").await;
         s[0].append("q", "a", &["first"]).await;
         s[0].append("q", "b", &["second"]).await;
         s[0].run(r#"SELECT queen.configure('q', '{"namespace": "n"}')"#).await;

@@ -2,7 +2,6 @@
 
 use crate::first_contact::{drain, sessions};
 use queen_tests::Cluster;
-use queen_tests::defaults;
 use queen_tests::session::{BackgroundCall, Session, batch, sqlstate};
 use queen_tests::stopped_commit::{StoppedCommit, commit_behind};
 
@@ -195,9 +194,9 @@ async fn a_push_that_does_not_overlap_waits_for_those_that_do() {
 }
 
 #[tokio::test]
-async fn by_default_only_parallel_partitions_overlap() {
-    defaults::pin_original("overlappingPushes");
+async fn a_queue_can_let_only_its_parallel_partitions_overlap() {
     let s = sessions(4).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"overlappingPushes": "parallel"}')"#).await;
     for (partition, overlaps) in [("Default", true), ("customer", false)] {
         let push = format!("SELECT queen.push('q', '1', '{partition}')");
         s[0].run(&push).await;

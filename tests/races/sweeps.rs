@@ -2,7 +2,6 @@
 
 use crate::first_contact::sessions;
 use queen_tests::clock::Clock;
-use queen_tests::defaults;
 use queen_tests::session::{Session, batch, sqlstate};
 use queen_tests::shared_cluster;
 
@@ -154,8 +153,8 @@ async fn push_beside_an_open_change_of_the_start_is_delivered() {
 
 #[queen_tests::on_both_engines]
 async fn new_groups_get_open_pushes_and_recent_messages_of_idle_keys() {
-    defaults::pin_original("a new group starts at");
     let s = with_idle_keys(2).await;
+    s[0].run("SET queen.default_subscription_mode = 'new'").await;
     let recently = s[0].one("SELECT clock_timestamp()").await;
     s[1].run(&format!("BEGIN; SELECT queen.push_batch({})", batch("q", "k1", &["open"]))).await;
     s[0].run("CALL queen.wait('q', 'waited', 0)").await;

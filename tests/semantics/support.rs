@@ -3,10 +3,14 @@
 //! Tests compare the result of a query as text: one line per row, columns separated by `|`, NULL as `~`.
 
 use futures_util::future::BoxFuture;
+pub use queen_core::defaults::Preset;
 use queen_tests::session::WAIT_TIMEOUT;
 pub use queen_tests::session::quote;
 use queen_tests::{Client, Engine, SUPERUSER, shared_cluster};
+use serde_json::{Value, json};
 use tokio_postgres::SimpleQueryMessage;
+
+pub const PRESETS: [Preset; 2] = [Preset::Recommended, Preset::QueenMq];
 
 /// A session in a database of its own.
 pub struct Db {
@@ -275,6 +279,42 @@ impl Db {
         self.run(&format!("SELECT queen.configure({}, {})", quote(queue), quote(options))).await;
     }
 
+    /// Creates a queue as Queen MQ's routes do, but with the test's engine.
+    pub async fn create_as_queen_mq(&self, queue: &str) {
+        let options = Engine::current().map_or(json!({}), |engine| json!({"parallel": engine.option()}));
+        self.run(&format!("SELECT queen.configure_json({}, '{options}')", quote(queue))).await;
+    }
+
+    /// Creates a queue with this preset. The database must not have called `use_defaults`.
+    pub async fn create(&self, queue: &str, preset: Preset) {
+        match preset {
+            Preset::Recommended => self.configure(queue, "{}").await,
+            Preset::QueenMq => self.create_as_queen_mq(queue).await,
+        }
+    }
+
+    /// Writes these keys into the stored options of a queue, as a release up to 0.8.0 would have. The row loses its own
+    /// `jobSetup`.
+    pub async fn store_old_options(&self, queue: &str, options: Value) {
+        let old = format!("(options::jsonb - 'jobSetup') || {}", quote(&options.to_string()));
+        self.run(&format!("UPDATE queen.queue SET options = {old} WHERE name = {}", quote(queue))).await;
+    }
+
+    /// Creates the row that SQL has left up to 0.8.0 in a database without `use_defaults`, with these keys changed.
+    pub async fn create_old_queue(&self, queue: &str, mut options: Value) {
+        self.create_as_queen_mq(queue).await;
+        for (name, value) in [("retryBackoff", "exponential"), ("parallel", "default")] {
+            options.as_object_mut().expect("options").entry(name).or_insert(value.into());
+        }
+        self.store_old_options(queue, options).await;
+    }
+
+    /// Returns the values of some options of a queue. Their names are separated by spaces.
+    pub async fn options(&self, queue: &str, names: &str) -> String {
+        let columns = Vec::from_iter(names.split(' ').map(|name| format!("options ->> '{name}'"))).join(", ");
+        self.rows(&format!("SELECT {columns} FROM queen.queues WHERE queue = {}", quote(queue))).await
+    }
+
     /// Creates or changes a queue, so that failed messages are delivered again without a pause.
     pub async fn retry_at_once(&self, queue: &str) {
         self.configure(queue, r#"{"retryBackoff": "none"}"#).await;
@@ -336,9 +376,9 @@ impl Db {
 
 /// Returns the messages in the response of `pop_json` and similar functions. Values that the response contains once per
 /// batch or segment are copied into each message.
-pub fn messages(text: &str) -> Vec<serde_json::Value> {
-    let response: serde_json::Value = serde_json::from_str(text).unwrap_or_else(|e| panic!("{e} in {text:.2000}"));
-    let list = |value: &serde_json::Value, key: &str| value[key].as_array().cloned().unwrap_or_default();
+pub fn messages(text: &str) -> Vec<Value> {
+    let response: Value = serde_json::from_str(text).unwrap_or_else(|e| panic!("{e} in {text:.2000}"));
+    let list = |value: &Value, key: &str| value[key].as_array().cloned().unwrap_or_default();
     let mut found = Vec::new();
     for batch in list(&response, "batches") {
         for segment in list(&batch, "segments") {
@@ -373,14 +413,23 @@ pub fn verdict_columns(alias: &str) -> String {
 
 /// Returns the JSON argument of `ack_batch` for these pairs of transaction id and status.
 pub fn ack_items(batch: &Batch, items: &[(&str, &str)]) -> String {
-    let items: Vec<serde_json::Value> = items
+    let items: Vec<Value> = items
         .iter()
         .map(|(id, status)| {
-            serde_json::json!({"transactionId": id, "partitionId": batch.partition_id,
+            json!({"transactionId": id, "partitionId": batch.partition_id,
                                "leaseId": batch.lease, "status": status})
         })
         .collect();
-    serde_json::Value::Array(items).to_string()
+    Value::Array(items).to_string()
+}
+
+/// Returns a table `j` with the jobs that `list_jobs` has in this state.
+pub fn jobs(state: &str) -> String {
+    format!(
+        r#"json_to_recordset(queen.list_jobs('{{"state": "{state}"}}') -> 'jobs') j (
+               "group" text, partition text, "offset" bigint, "messageId" uuid, "transactionId" text, "jobType" text,
+               attempt int, error text, traceback text, worker text, "dueAt" timestamptz, "runningSince" timestamptz)"#
+    )
 }
 
 /// A subquery with a row for each leased batch of an ordered partition, and each leased range of a parallel one.
@@ -407,6 +456,6 @@ pub async fn file_dead_letter(db: &Db, group: &str) -> String {
 }
 
 /// Moves a dead letter into a queue and returns the result. The arguments are written as in SQL.
-pub async fn move_dead_letter(db: &Db, arguments: &str) -> serde_json::Value {
+pub async fn move_dead_letter(db: &Db, arguments: &str) -> Value {
     serde_json::from_str(&db.rows(&format!("SELECT queen.dlq_move_v1({arguments})")).await).unwrap()
 }

@@ -1,7 +1,6 @@
 //! What a consumer's statement sees.
 
 use crate::twin::{Twin, differs, same};
-use queen_tests::defaults;
 use queen_tests::shared_cluster;
 use queen_tests::stopped_commit::StoppedCommit;
 
@@ -61,7 +60,7 @@ async fn a_snapshot_of_an_earlier_statement_gets_newer_messages() {
 
 #[tokio::test]
 async fn a_commit_that_hangs_holds_up_later_ones_of_its_partition() {
-    let expected = ["ok, takes 2", "ok, takes ", defaults::by_defaults("55P03, takes ", "ok, takes ")];
+    let expected = ["ok, takes 2", "ok, takes ", "ok, takes "];
     differs(shared_cluster(), expected, "A commit that hangs", async |twin| {
         let [first, keeper, second] = [twin.session().await, twin.session().await, twin.session().await];
         let hanging = StoppedCommit::of(&first, &keeper, &twin.order_and_push(1)).await;

@@ -68,7 +68,7 @@ INSERT INTO placeholder
 SELECT unnest('{dead_letter, dead_partition, dead_message, dead_transaction}'::text[]),
        unnest(ARRAY[id::text, partition_id::text, message_id::text, transaction_id])
   FROM queen.dlq('orders') WHERE partition = 'new-1';
-INSERT INTO placeholder SELECT 'fingerprint', fingerprint FROM queen.dlq_failures('orders');
+INSERT INTO placeholder SELECT 'fingerprint', fingerprint FROM queen.dlq_failures_v2('orders');
 INSERT INTO placeholder SELECT 'retrying_message', message_id FROM queen.messages('orders', 'new-4');
 INSERT INTO placeholder SELECT 'waiting_message', message_id FROM queen.messages('orders', 'new-8');
 

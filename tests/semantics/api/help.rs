@@ -60,36 +60,15 @@ async fn help_finds_functions_by_a_word_of_their_comment() {
 }
 
 #[tokio::test]
-async fn only_the_bare_help_leaves_out_older_functions_and_those_for_tools() {
+async fn only_the_bare_help_leaves_out_the_functions_for_tools() {
     let db = Db::new().await;
     let (bare, all) = (db.rows("SELECT queen.help()").await, db.rows("SELECT queen.help('')").await);
     let (for_users, _) = all.split_once("For library authors\n").expect("the first chapter for tools");
-    let current: Vec<&str> = for_users.lines().filter(|line| !line.contains(" Older function ")).collect();
+    let current: Vec<&str> = for_users.lines().collect();
     assert_eq!(bare.lines().take_while(|line| !line.is_empty()).collect::<Vec<_>>(), current);
-    for name in ["job_state", "dlq_list", "compatibility", "set_compatibility", "pop_jobs", "find_names"] {
+    for name in ["pop_jobs", "find_names"] {
         let line = format!("\n    {name} ");
         assert!(!bare.contains(&line), "{name}");
         assert!(db.rows(&format!("SELECT queen.help('{}')", &name[1..])).await.contains(&line), "{name}");
-    }
-}
-
-#[tokio::test]
-async fn the_help_of_an_older_function_names_its_successor() {
-    let db = Db::new().await;
-    let bare = db.rows("SELECT queen.help()").await;
-    for (older, successor) in [
-        ("job_state", "job_result"),
-        ("jobs", "list_jobs"),
-        ("dlq_list", "dlq_list_v2"),
-        ("dlq_failures", "dlq_failures_v2"),
-        ("dlq_export", "dlq_export_v2"),
-    ] {
-        let text = db.rows(&format!("SELECT queen.help('{older}')")).await;
-        assert!(text.contains(&format!("\nOlder function (use {successor})")), "{text}");
-        assert!(bare.contains(&format!("\n    {successor} ")), "{successor}");
-        if successor.ends_with("_v2") {
-            let text = db.rows(&format!("SELECT queen.help('{successor}')")).await;
-            assert!(text.replace('\n', " ").contains(&format!("On a router, use queen.{older}.")), "{text}");
-        }
     }
 }

@@ -9,15 +9,12 @@
 //!    A pending push is `waiting` even for a missing group, so after a drop, a flush precedes that question.
 //! 2. The commit stores a push with the time, options and groups that apply then. A flush precedes each change of options,
 //!    each new group and each seek to the end. Other seeks go to the beginning.
-//!    With the original defaults, a pop can create a group that skips the stored messages. It counts for a partition only after
-//!    its first call there, which frees a key that is unique until it starts. The transaction pushes no such key after that pop.
 //! 3. A pop makes the commit store a duplicate that is unique until it starts. No pop follows such a duplicate.
 //! 4. Without a window, a transaction still recognises its own plain keys. That queue gets no plain key twice.
 //! 5. A scheduled message is not answered as the duplicate of a pending push. It is due long after the window.
 
 use crate::support::{Db, quote};
 use fastrand::Rng;
-use queen_tests::defaults;
 use serde_json::json;
 
 /// The second one has no deduplication window.
@@ -54,21 +51,14 @@ struct Script {
     groups: &'static [&'static str],
     may_have_kept_duplicate: bool,
     may_lack_group: bool,
-    may_have_skipping_group: bool,
 }
 
 impl Script {
     fn draw(seed: u64) -> Self {
         let mut random = Rng::with_seed(seed);
         let (before, groups) = (random.usize(..8), &GROUPS[..random.usize(1..=2)]);
-        let mut script = Self {
-            random,
-            calls: Vec::new(),
-            groups,
-            may_have_kept_duplicate: false,
-            may_lack_group: false,
-            may_have_skipping_group: false,
-        };
+        let mut script =
+            Self { random, calls: Vec::new(), groups, may_have_kept_duplicate: false, may_lack_group: false };
         let mut place = Place::Before;
         for n in 0..before + 16 {
             if n == before || (n > before && script.random.bool()) {
@@ -124,7 +114,6 @@ impl Script {
             }
             67..77 => self.bulk_action(queue, partition, group),
             77..83 if !self.may_have_kept_duplicate => {
-                self.may_have_skipping_group |= defaults::by_defaults(self.may_lack_group, false);
                 let pop = format!("queen.pop('{queue}', '{group}', partition => '{partition}') m");
                 let ending = self.pick(&[
                     "NULL",
@@ -174,9 +163,6 @@ impl Script {
             0 => String::new(),
             1..3 => format!(", '{plain_key}'"),
             3..6 => unique(self.pick(&["u", "u", "v"]), "settled"),
-            6..9 if self.may_have_skipping_group && place != Place::Before => {
-                unique(self.pick(&["u", "v", "v"]), "settled")
-            }
             6..9 => {
                 self.may_have_kept_duplicate |= place != Place::Before;
                 unique(self.pick(&["u", "v", "v"]), "started")

@@ -86,7 +86,7 @@ async fn a_read_only_session_reads_everything_and_gets_25006_for_changes() {
     let id = push_and_file_dead_letter(&db, "g").await;
     db.run("SET default_transaction_read_only = on").await;
     for call in
-        ["status()", "queue_status('q')", "dlq_stats()", "dlq_failures()", "dlq_count()", "history()", "verify()"]
+        ["status()", "queue_status('q')", "dlq_stats()", "dlq_failures_v2()", "dlq_count()", "history()", "verify()"]
     {
         db.run(&format!("SELECT * FROM queen.{call}")).await;
     }

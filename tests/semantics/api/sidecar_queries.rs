@@ -114,19 +114,17 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
         ("dlq_list", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL".to_owned()),
         (
             "dlq_list_matching",
-            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, '$.z', NULL, 'boom'".to_owned(),
+            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, '$.z', NULL, 'boom', NULL"
+                .to_owned(),
         ),
-        ("dlq_export", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '$.z', true, ''".to_owned()),
-        ("dlq_failures", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50".to_owned()),
+        ("dlq_export", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '$.z', true, '', NULL".to_owned()),
+        ("dlq_failures", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50, NULL".to_owned()),
         (
-            "dlq_list_of_key",
+            "dlq_list_matching",
             "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, NULL, NULL, NULL, 'ada'".to_owned(),
         ),
-        (
-            "dlq_export_of_key",
-            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, true, '', 'bob'".to_owned(),
-        ),
-        ("dlq_failures_of_key", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50, 'ada'".to_owned()),
+        ("dlq_export", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, true, '', 'bob'".to_owned()),
+        ("dlq_failures", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50, 'ada'".to_owned()),
         ("dlq_stats", "NULL, NULL, NULL".to_owned()),
         ("dlq_events", "NULL, NULL, NULL, 0, 100, true, false, NULL, NULL, NULL".to_owned()),
         ("replay_plans", "NULL, 100".to_owned()),
@@ -147,7 +145,7 @@ async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
                 continue;
             }
             assert!(!text.is_empty(), "{name}");
-            if name.starts_with("dlq_export") {
+            if name == "dlq_export" {
                 assert_eq!(text, "\n", "there is no dead letter, and no next page");
             } else if name != "dlq_newest" {
                 serde_json::from_str::<Value>(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}"));

@@ -1,7 +1,6 @@
 //! A tenant cannot see or change data of another tenant. Functions treat such data as if it did not exist.
 
 use crate::support::{Batch, Db, quote};
-use queen_tests::defaults;
 
 const OTHER: &str = "00000000-0000-0000-0000-0000000000aa";
 const UNKNOWN_ID: &str = "0190aaaa-0000-7000-8000-00000000000f";
@@ -40,10 +39,7 @@ async fn the_same_names_in_two_tenants_are_two_queues() {
     assert_eq!(ours.stored_ids("q").await, "a b");
     assert_eq!(theirs.stored_ids("q").await, "a", "a is not a duplicate in another tenant");
     ours.configure("q", r#"{"retryLimit": 9}"#).await;
-    assert_eq!(
-        theirs.rows("SELECT options ->> 'retryLimit' FROM queen.queues").await,
-        defaults::by_defaults("3", "12")
-    );
+    assert_eq!(theirs.rows("SELECT options ->> 'retryLimit' FROM queen.queues").await, "12");
     assert_eq!(theirs.pop("'q', 'g', batch => 9, subscription_mode => 'all'").await.ids, "a");
     assert_eq!(ours.rows("SELECT count(*) FROM queen.consumer_groups").await, "0");
     assert_eq!(theirs.rows("SELECT queen.drop_queue('q')").await, "t");

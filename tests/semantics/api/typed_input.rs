@@ -135,7 +135,7 @@ async fn a_payload_filter_must_read_the_payload() {
         [
             format!("SELECT queen.dlq_discard(NULL, 'test', 'n', {filter}, true)"),
             format!("SELECT queen.dlq_plan('r', 'r', filter => {filter}, dry_run => true) ->> 'planned'"),
-            format!("SELECT count(line) FROM queen.dlq_export('q', payload => {path})"),
+            format!("SELECT count(line) FROM queen.dlq_export_v2('q', payload => {path})"),
             format!("SELECT cardinality(offsets) FROM queen.search_messages({path}, 'q')"),
         ]
     };

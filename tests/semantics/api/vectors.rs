@@ -2,7 +2,7 @@
 //! over HTTP.
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, UNRESOLVABLE, ack_items, messages};
-use queen_tests::defaults;
+use queen_core::input::subscription_mode::UNCHOSEN;
 use serde_json::{Value, json};
 
 async fn push_json(db: &Db, items: Value) -> Value {
@@ -67,14 +67,15 @@ async fn a_pop_without_a_group_uses_queue_mode() {
     assert_eq!(db.pop("'q', batch => 200").await.ids, "");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_new_group_gets_only_later_messages_by_default() {
-    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
-    db.push("q", "a").await;
-    assert_eq!(db.pop("'q', 'g'").await.ids, "");
-    db.push("q", "b").await;
-    assert_eq!(db.pop("'q', 'g'").await.ids, "b");
+    for (id, expected) in [("a", vec![]), ("b", vec!["b"])] {
+        push_json(&db, json!([{"queue": "q", "payload": 1, "transactionId": id}])).await;
+        let popped =
+            messages(&db.rows(&format!("SELECT queen.pop_json('q', 'g', subscription_mode => '{UNCHOSEN}')")).await);
+        assert_eq!(Vec::from_iter(popped.iter().map(|message| &message["transactionId"])), expected);
+    }
 }
 
 #[queen_tests::on_both_engines]
@@ -141,9 +142,8 @@ async fn a_failed_second_message_redelivers_all_but_the_first() {
 
 #[queen_tests::on_ordered_engine]
 async fn the_fourth_failure_is_final() {
-    defaults::pin_original("retryLimit");
     let db = Db::new().await;
-    db.retry_at_once("q").await;
+    db.create_as_queen_mq("q").await;
     lease_three(&db).await;
     db.expire_leases().await;
     for n in 1..=4 {

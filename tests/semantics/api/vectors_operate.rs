@@ -1,7 +1,6 @@
 //! As `vectors.rs`, for transactions, configuration, dead letters and groups.
 
 use crate::support::{Batch, Db, INVALID_LEASE, LEASES, verdict_columns};
-use queen_tests::defaults;
 
 /// Pushes m1 m2 m3 and leases them.
 async fn lease_three(db: &Db) -> Batch {
@@ -51,9 +50,8 @@ async fn an_empty_transaction_is_refused() {
 
 #[queen_tests::on_both_engines]
 async fn merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_does_not() {
-    defaults::pin_original("leaseTime");
     let db = Db::new().await;
-    db.push("q", "a").await;
+    db.run(r#"SELECT queen.push_batch_json('[{"queue": "q", "payload": 1}]')"#).await;
     assert_eq!(db.rows("SELECT queen.configure('q') ->> 'leaseTime'").await, "60");
     assert_eq!(db.rows("SELECT queen.configure('q', '{}', 'replace') ->> 'leaseTime'").await, "300");
 }

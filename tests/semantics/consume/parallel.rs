@@ -1,7 +1,6 @@
 //! Parallel partitions: any number of consumers work on one partition, and each message is settled by itself.
 
 use crate::support::{Db, INVALID_LEASE};
-use queen_tests::defaults;
 
 const PARALLEL: &str = r#"{"parallel": "default"}"#;
 const POP: &str = "'q', 'g', subscription_mode => 'all'";
@@ -90,9 +89,8 @@ async fn a_rollback_to_a_savepoint_returns_the_messages() {
 /// An acknowledgment in any order, a failure, and messages that their consumer has forgotten.
 #[queen_tests::on_parallel_engine]
 async fn each_message_of_a_batch_is_settled_by_itself() {
-    defaults::pin_original("the lease of a batch expires for the first time");
     let db = with_messages("a b c d e").await;
-    db.retry_at_once("q").await;
+    db.configure("q", r#"{"retryBackoff": "none", "maxDeliveries": 0}"#).await;
     let batch = db.pop(&format!("{POP}, batch => 5")).await;
     assert_eq!(batch.ids, "a b c d e");
     assert_eq!(db.ack(&batch, "d", "completed").await, "ok");
@@ -333,9 +331,9 @@ async fn a_failed_message_keeps_its_delay_and_its_failures_when_its_partition_be
 
 #[queen_tests::on_parallel_engine]
 async fn a_consumer_can_say_when_a_message_is_delivered_again() {
-    defaults::pin("0.6", "an ordered partition counts failures and deliveries");
     for parallel in ["none", "default"] {
         let db = Db::new().await;
+        db.create_as_queen_mq("q").await;
         db.configure("q", &format!(r#"{{"parallel": "{parallel}", "retryLimit": 0}}"#)).await;
         db.push("q", "a").await;
         // In a parallel partition, a delivery does not count if the consumer has given the message back.

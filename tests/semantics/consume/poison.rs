@@ -102,22 +102,9 @@ async fn a_last_redelivery_joins_no_call_that_has_other_messages() {
     }
 }
 
-#[queen_tests::on_parallel_engine]
-async fn with_older_defaults_a_parallel_batch_comes_singly_from_its_first_expiry() {
-    let db = Db::new().await;
-    for (version, again) in [("NULL", &[1, 1, 1][..]), ("'0.4'", &[1, 1, 1]), ("'0.5'", &[3]), ("'0.6'", &[3])] {
-        db.run(&format!("SELECT queen.use_defaults({version})")).await;
-        limit_group(&db, 20).await;
-        db.push("q", "a b c").await;
-        assert_eq!(lose_all(&db, POPS[0]).await, [3]);
-        assert_eq!(lose_all(&db, POPS[0]).await, again, "{version}");
-    }
-}
-
 #[queen_tests::on_both_engines]
 async fn a_large_batch_needs_one_pop_after_its_first_expiry_even_after_a_failure() {
     let db = Db::new().await;
-    db.run(queen_tests::by_engine("SELECT", "SELECT queen.use_defaults('0.5')")).await;
     db.configure("q", r#"{"maxDeliveries": 20, "retryBackoff": "none", "leaseTime": 1}"#).await;
     db.run("SELECT queen.push('q', '1', 'p', n::text) FROM generate_series(1, 1000) n").await;
     let pop = "SELECT lease_id FROM queen.pop('q', batch => 1000)";

@@ -2,7 +2,6 @@
 
 use crate::support::{Db, LEASES, messages};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 #[queen_tests::on_ordered_engine]
 async fn messages_are_delivered_in_order_from_the_first_unacknowledged_one() {
@@ -73,7 +72,7 @@ async fn the_lease_time_is_that_of_the_call_or_of_the_queue() {
     db.configure("configured", "{}").await;
     db.configure("set", r#"{"leaseTime": 1000}"#).await;
     for (queue, arguments, seconds) in [
-        ("pushed", "", defaults::by_defaults(60, 300)),
+        ("pushed", "", 300),
         ("configured", "", 300),
         ("set", "", 1000),
         ("pushed", ", lease_seconds => 7", 7),
@@ -139,8 +138,8 @@ async fn a_rolled_back_pop_leaves_no_lease_and_is_no_attempt() {
 
 #[queen_tests::on_ordered_engine]
 async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.configure("q", r#"{"maxDeliveries": 0}"#).await;
     db.push("q", "a b c").await;
     for attempt in 1..=3 {
         let batch = db.pop("'q', batch => 3").await;
@@ -199,18 +198,17 @@ async fn only_a_pop_without_a_partition_creates_the_queue() {
             "SELECT queue, namespace, task, partitions, options ->> 'leaseTime' FROM queen.queues WHERE queue = 'a.b'"
         )
         .await,
-        defaults::by_defaults("a.b|a|b|0|60", "a.b|a|b|0|300")
+        "a.b|a|b|0|300"
     );
     assert_eq!(
         db.rows("SELECT consumer_group, queue, subscription_mode FROM queen.consumer_groups WHERE queue = 'a.b'").await,
-        defaults::by_defaults("g|a.b|new", "g|a.b|all")
+        "g|a.b|all"
     );
 }
 
 #[queen_tests::on_both_engines]
 async fn a_notice_tells_a_new_group_how_many_messages_it_skips() {
-    defaults::pin_original("a new group starts at");
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push_to("q", "p1", "a b").await;
     db.push_to("q", "p2", "c").await;
     let text = db.notices("SELECT * FROM queen.pop('q', 'g1')");

@@ -2,7 +2,6 @@
 
 use crate::support::{Db, quote};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 use serde_json::json;
 
 /// Pushes messages with these ids in one call. The optional deadline is in seconds from now.
@@ -72,8 +71,8 @@ async fn a_batch_ends_before_an_expired_message() {
 
 #[queen_tests::on_both_engines]
 async fn deadlines_apply_only_if_the_queue_enables_them() {
-    defaults::pin_original("deadlines");
     let db = Db::new().await;
+    db.configure("q", r#"{"deadlines": false}"#).await;
     push(&db, "q", &[("a", Some(-60))]).await;
     db.run(r#"SELECT queen.push('q', '1', transaction_id => 'b', headers => '{"x-deadline": "soon"}')"#).await;
     assert_eq!(db.pop(POP_ALL).await.ids, "a b");
@@ -204,7 +203,6 @@ async fn a_message_delivered_too_often_without_an_ack_is_filed() {
 async fn deliveries_are_counted_for_each_message_of_a_batch() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 3}"#).await;
-    db.run(by_engine("SELECT", "SELECT queen.use_defaults('0.5')")).await;
     db.push("q", "a b c").await;
     pop_without_ack(&db, 1, "'q', 'g', batch => 2, subscription_mode => 'all'").await;
     // The two come once with the third, and then each comes alone.

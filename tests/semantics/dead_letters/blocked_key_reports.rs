@@ -33,9 +33,9 @@ async fn blocked(db: &Db) -> String {
     for count in [
         "queen.count_blocked_keys('q', 'g')",
         "queen.dlq_count('q', status => 'blocking')",
-        "count(*) FROM queen.dlq_list(status => 'blocking')",
-        "count(*) FROM queen.dlq_export(status => 'blocking')",
-        "coalesce(sum(pending + approved), 0) FROM queen.dlq_failures(status => 'blocking')",
+        "count(*) FROM queen.dlq_list_v2(status => 'blocking')",
+        "count(*) FROM queen.dlq_export_v2(status => 'blocking')",
+        "coalesce(sum(pending + approved), 0) FROM queen.dlq_failures_v2(status => 'blocking')",
         "coalesce(sum(count), 0) FROM queen.problems() WHERE kind = 'keys_blocked'",
         r#"queen.dlq_discard(NULL, 'test', 'n', '{"blocking": true}', dry_run => true)"#,
     ] {

@@ -36,7 +36,7 @@ async fn one_person_can_remove_a_dead_letter_only_after_two_have_discarded_it() 
         r#"configure('q', '{"requireDiscardApproval": false}')"#,
         "configure('q', '{}', 'replace')",
     ]
-    .map(|call| format!("SELECT queen.{call} FROM queen.dlq_list('q', status => 'all')"));
+    .map(|call| format!("SELECT queen.{call} FROM queen.dlq_list_v2('q', status => 'all')"));
     for way in &ways {
         assert_eq!(db.sqlstate(way).await, "QN022", "{way}");
     }

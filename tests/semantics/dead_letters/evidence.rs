@@ -139,9 +139,9 @@ async fn an_encrypted_dead_letter_is_readable_for_operators_and_redacted_for_vie
     {
         db.run(&format!("SET ROLE {role}")).await;
         assert_eq!(db.rows(shown).await, wanted, "{role}");
-        let list = "SELECT payload ->> 's', payload ->> 'id' FROM queen.dlq_list()";
+        let list = "SELECT payload ->> 's', payload ->> 'id' FROM queen.dlq_list_v2()";
         assert_eq!(db.rows(list).await, wanted, "{role}");
-        for function in ["dlq", "dlq_list"] {
+        for function in ["dlq", "dlq_list_v2"] {
             let redacted = format!("SELECT payload ->> 's' FROM queen.{function}(redacted => true)");
             assert_eq!(db.rows(&redacted).await, "[REDACTED]", "{function} as {role}");
         }

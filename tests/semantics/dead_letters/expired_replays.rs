@@ -1,7 +1,6 @@
 //! A replay that is past its deadline causes a warning, and its new dead letter has the old error.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 const WARNING: &str =
     r#"the group "g" of the queue "q" will not get 1 replayed message(s), because their deadline has passed"#;
@@ -14,12 +13,6 @@ const REPLAYS: [&str; 4] = [
     "SELECT queen.dlq_repair(id, '2', 'typo') FROM queen.dlq('q', 'g')",
     "SELECT queen.dlq_plan('r', 'c', ARRAY[id], canary => 0) FROM queen.dlq('q', 'g')",
 ];
-
-async fn open() -> Db {
-    let db = Db::new().await;
-    db.run(&defaults::recommended()).await;
-    db
-}
 
 /// Leaves the group g a dead letter whose deadline is in an hour.
 async fn start(db: &Db, options: &str, group_options: &str) {
@@ -70,7 +63,7 @@ fn dry_run(arguments: &str) -> String {
 
 #[queen_tests::on_both_engines]
 async fn each_way_to_replay_warns_and_keeps_the_error_through_further_replays() {
-    let db = open().await;
+    let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = '1:{}'", "ab".repeat(32))).await;
     for mode in ["keep", "redact", "encrypt"] {
         for call in REPLAYS {
@@ -89,7 +82,7 @@ async fn each_way_to_replay_warns_and_keeps_the_error_through_further_replays() 
 
 #[queen_tests::on_both_engines]
 async fn a_replay_that_expires_while_it_waits_keeps_the_newest_error() {
-    let db = open().await;
+    let db = Db::new().await;
     for (own, report) in [(None, REPORT), (Some("NULL"), REPORT), (Some("'timeout'"), "Last reported failure: timeout")]
     {
         start(&db, "{}", "{}").await;
@@ -104,7 +97,7 @@ async fn a_replay_that_expires_while_it_waits_keeps_the_newest_error() {
 
 #[queen_tests::on_both_engines]
 async fn a_group_that_ignores_deadlines_gets_no_warning_and_the_usual_replay() {
-    let db = open().await;
+    let db = Db::new().await;
     start(&db, "{}", "{}").await;
     pass_deadline(&db).await;
     db.run(MOVE_ALL).await;
@@ -123,7 +116,7 @@ async fn a_group_that_ignores_deadlines_gets_no_warning_and_the_usual_replay() {
 
 #[tokio::test]
 async fn the_warning_says_that_a_blocked_key_continues_without_its_event() {
-    let db = open().await;
+    let db = Db::new().await;
     for call in REPLAYS {
         start(&db, "{}", r#"{"blockOnDeadLetter": true}"#).await;
         db.push_to("q", "k", "b").await;
@@ -137,7 +130,7 @@ async fn the_warning_says_that_a_blocked_key_continues_without_its_event() {
 
 #[queen_tests::on_both_engines]
 async fn each_group_that_would_get_the_replay_is_named_but_only_one_gets_the_error() {
-    let db = open().await;
+    let db = Db::new().await;
     for (audience, is_named) in [("group", false), ("all", true)] {
         start(&db, &format!(r#"{{"replayTo": "{audience}"}}"#), "{}").await;
         db.pop("'q', 'other', auto_ack => true, subscription_mode => 'all'").await;
@@ -150,7 +143,7 @@ async fn each_group_that_would_get_the_replay_is_named_but_only_one_gets_the_err
 
 #[queen_tests::on_both_engines]
 async fn in_another_queue_the_options_and_groups_of_that_queue_count() {
-    let db = open().await;
+    let db = Db::new().await;
     start(&db, r#"{"deadlines": false}"#, "{}").await;
     pass_deadline(&db).await;
     let move_away = "SELECT queen.dlq_move_v1(id, 'away') FROM queen.dlq('q', 'g')";
@@ -174,7 +167,7 @@ async fn in_another_queue_the_options_and_groups_of_that_queue_count() {
 
 #[tokio::test]
 async fn the_error_ends_with_the_replay_and_is_not_stored_without_a_deadline() {
-    let db = open().await;
+    let db = Db::new().await;
     for removal in ["queen.erase('q', 'k', 'asked')", "queen.drop_queue('q')", "pg_sleep(200000)"] {
         start(&db, r#"{"retentionSeconds": 100000}"#, "{}").await;
         db.run("SELECT queen.push('q', '2', 'without')").await;
@@ -193,7 +186,7 @@ async fn the_error_ends_with_the_replay_and_is_not_stored_without_a_deadline() {
 
 #[queen_tests::on_both_engines]
 async fn a_message_that_has_only_expired_has_no_failure_to_report() {
-    let db = open().await;
+    let db = Db::new().await;
     db.run(r#"SELECT queen.push('q', '1', 'k', headers => '{"x-deadline": "2020-01-01T00:00:00Z"}')"#).await;
     assert_eq!(expire(&db, "q", "g").await, "~");
     assert!(replay(&db, MOVE_ALL).await.contains(WARNING));

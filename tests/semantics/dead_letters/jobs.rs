@@ -1,7 +1,6 @@
 //! A dead letter has the name of its job, and its traceback.
 
 use crate::support::{Db, quote};
-use queen_tests::defaults;
 use serde_json::{Value, json};
 
 const POP: &str = "'q', 'g', subscription_mode => 'all'";
@@ -26,11 +25,11 @@ async fn the_job_is_part_of_the_fingerprint_and_the_traceback_is_not() {
     for (id, job) in [("d", json!(null)), ("e", json!(" ")), ("f", json!({"payload": 1}))] {
         fail(&db, id, json!({"job": job, "traceback": id})).await;
     }
-    let failures = "SELECT job, pending, error FROM queen.dlq_failures() ORDER BY 1";
+    let failures = "SELECT job, pending, error FROM queen.dlq_failures_v2() ORDER BY 1";
     assert_eq!(db.rows(failures).await, "bill_v1|2|KeyError: 'EUR'\nbill_v2|1|KeyError: 'EUR'\n~|3|KeyError: 'EUR'");
     // The releases have stored this fingerprint.
     assert_eq!(
-        db.rows("SELECT fingerprint FROM queen.dlq_failures() WHERE job IS NULL").await,
+        db.rows("SELECT fingerprint FROM queen.dlq_failures_v2() WHERE job IS NULL").await,
         "b46f2bbe70f3d919ccc9b83fdbb43b84"
     );
     let jobs = "SELECT a ->> 'job' FROM json_array_elements(queen.status() -> 'attention') a ORDER BY 1";
@@ -44,7 +43,7 @@ async fn the_end_of_a_traceback_is_stored_masked() {
     let place = r#"  File "/srv/shop/venv/lib/python3.11/site-packages/shop_payments/token.py", line 7, in pay"#;
     let traceback = format!("first\n{}{place}\n    login(password='hunter2')\0", "  deep\n".repeat(20_000));
     fail(&db, "a", json!({"job": format!("x\0{}", "é".repeat(300)), "traceback": traceback})).await;
-    let stored = db.rows("SELECT traceback FROM queen.dlq_list()").await;
+    let stored = db.rows("SELECT traceback FROM queen.dlq_list_v2()").await;
     assert!(stored.ends_with(&format!("{place}\n    login(password='[REDACTED]')\u{fffd}")), "{stored}");
     assert!(stored.starts_with("  deep\n") && (16_000..=16_384).contains(&stored.len()), "{}", stored.len());
     assert_eq!(db.rows("SELECT left(job, 3), length(job) FROM queen.dlq()").await, "x\u{fffd}é|255");
@@ -73,5 +72,5 @@ async fn a_dead_letter_shows_the_retries_of_its_worker() {
                    p("retryLimit" int, "retryBackoff" text, "retryDelay" int, "retryMaxDelay" int, "retryJitter" float)"#;
     assert_eq!(db.rows(&format!("{shown} WHERE transaction_id = 'a'")).await, "0|fixed|10|2147483647|1");
     let others = "SELECT DISTINCT retry_policy ->> 'retryLimit' FROM queen.dlq('q') WHERE transaction_id <> 'a'";
-    assert_eq!(db.rows(others).await, defaults::by_defaults("3", "12"));
+    assert_eq!(db.rows(others).await, "12");
 }

@@ -51,7 +51,7 @@ async fn dlq_list_and_dlq_count_apply_every_filter_alike() {
                 "SELECT count(*), string_agg(id::text, ' ' ORDER BY failed_at DESC, id DESC) FROM queen.dead_letter_record WHERE {condition}"
             ))
             .await;
-        let list = format!("SELECT count(*), string_agg(id::text, ' ') FROM queen.dlq_list({filter})");
+        let list = format!("SELECT count(*), string_agg(id::text, ' ') FROM queen.dlq_list_v2({filter})");
         let listed = db.rows(&list).await;
         assert_eq!(listed, wanted, "{filter}");
         let counted = db.rows(&format!("SELECT queen.dlq_count({filter})")).await;
@@ -89,7 +89,7 @@ async fn pages_are_complete_while_dead_letters_are_added_and_deleted() {
     }
     let range = |from: &str, to: &str| {
         format!(
-            "SELECT count(*) FROM queen.dlq_list(status => 'all', max_rows => 1000, \"from\" => {from}, \"to\" => {to})"
+            "SELECT count(*) FROM queen.dlq_list_v2(status => 'all', max_rows => 1000, \"from\" => {from}, \"to\" => {to})"
         )
     };
     let newest = "(SELECT max(failed_at) FROM queen.dead_letter_record)";
@@ -98,10 +98,10 @@ async fn pages_are_complete_while_dead_letters_are_added_and_deleted() {
     assert_eq!(db.rows(&range("NULL", newest)).await, (count - 1).to_string());
     // If both a page cursor and an end are given, the earlier one counts.
     let nth =
-        |n: i32| format!("FROM queen.dlq_list(status => 'all') ORDER BY failed_at DESC, id DESC LIMIT 1 OFFSET {n}");
+        |n: i32| format!("FROM queen.dlq_list_v2(status => 'all') ORDER BY failed_at DESC, id DESC LIMIT 1 OFFSET {n}");
     for (after, to) in [(0, 1), (1, 0)] {
         let both = format!(
-            "SELECT count(*) FROM queen.dlq_list(status => 'all', max_rows => 1000, after => (SELECT page_cursor {}),
+            "SELECT count(*) FROM queen.dlq_list_v2(status => 'all', max_rows => 1000, after => (SELECT page_cursor {}),
                                                  \"to\" => (SELECT failed_at {}))",
             nth(after),
             nth(to)
@@ -130,7 +130,7 @@ async fn dlq_list_is_correct_with_many_different_failures() {
         let wanted = db
             .rows(&format!("SELECT string_agg(i, ' ') FROM (SELECT id::text AS i FROM queen.dead_letter_record WHERE {condition} ORDER BY failed_at DESC, id DESC LIMIT 7) x"))
             .await;
-        let list = format!("SELECT string_agg(id::text, ' ') FROM queen.dlq_list({filter}, max_rows => 7)");
+        let list = format!("SELECT string_agg(id::text, ' ') FROM queen.dlq_list_v2({filter}, max_rows => 7)");
         let got = db.rows(&list).await;
         assert_eq!(got, wanted, "{filter}");
     }

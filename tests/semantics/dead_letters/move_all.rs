@@ -1,7 +1,7 @@
 //! `dlq_move_all` works in batches, and has the effect of single moves.
 
 use crate::support::Db;
-use queen_tests::{alter_database, defaults};
+use queen_tests::alter_database;
 use serde_json::Value;
 
 const MOVE_EACH: &str = r#"
@@ -20,7 +20,6 @@ async fn effect(audience: &str, call: &str) -> (Value, Vec<String>) {
     let first = Db::new().await;
     first.run(&alter_database(&first.name, &[("queen.encryption_keys", &format!("1:{}", "ab".repeat(32)))])).await;
     let db = first.session().await;
-    db.run(&defaults::recommended()).await;
     let (procedure, statements) = include_str!("move_all.sql").split_once("\n\n").unwrap();
     for statement in [procedure].into_iter().chain(statements.lines()) {
         db.run(statement).await;

@@ -1,7 +1,6 @@
 //! Moving a dead letter back into a queue.
 
 use crate::support::{Db, file_dead_letter, move_dead_letter, push_and_file_dead_letter, quote};
-use queen_tests::defaults;
 use serde_json::json;
 
 #[queen_tests::on_both_engines]
@@ -132,8 +131,8 @@ async fn a_moved_message_that_fails_again_can_be_moved_again() {
 
 #[queen_tests::on_both_engines]
 async fn other_groups_get_a_moved_message_too() {
-    defaults::pin_original("replayTo");
     let db = Db::new().await;
+    db.configure("q", r#"{"replayTo": "all"}"#).await;
     let id = push_and_file_dead_letter(&db, "g1").await;
     let batch = db.pop("'q', 'g2', subscription_mode => 'all'").await;
     assert_eq!(db.ack(&batch, "a", "completed").await, "ok released");

@@ -16,10 +16,10 @@ async fn a_key_among_others_is_listed_as_if_it_were_alone() {
     let db = Db::new().await;
     fail_three(&db, "q", "a").await;
     db.run(r#"SELECT queen.dlq_discard(NULL, 'test', 'n', '{"payload": "$ == 3"}')"#).await;
-    db.run("SELECT queen.dlq_note('q', 'g', fingerprint, 'known') FROM queen.dlq_failures()").await;
+    db.run("SELECT queen.dlq_note('q', 'g', fingerprint, 'known') FROM queen.dlq_failures_v2()").await;
     let middle = db.rows("SELECT failed_at FROM queen.dlq() WHERE error = 'refused'").await;
     let mut expected = Vec::new();
-    for function in ["dlq_list", "dlq_failures", "dlq_export"] {
+    for function in ["dlq_list_v2", "dlq_failures_v2", "dlq_export_v2"] {
         let cursor = db.rows(&format!("SELECT page_cursor FROM queen.{function}() LIMIT 1")).await;
         for arguments in [
             "'q', 'g'",
@@ -34,14 +34,11 @@ async fn a_key_among_others_is_listed_as_if_it_were_alone() {
         ] {
             let select = format!("SELECT to_jsonb(f) - 'last_hour' FROM queen.{function}");
             expected.push((
-                format!("{select}_v2({arguments}, partition => 'a') f"),
+                format!("{select}({arguments}, partition => 'a') f"),
                 db.rows(&format!("{select}({arguments}) f")).await,
             ));
         }
-        assert_eq!(
-            db.sqlstate(&format!("SELECT queen.{function}_v2(status => 'x', partition => 'none')")).await,
-            "22023"
-        );
+        assert_eq!(db.sqlstate(&format!("SELECT queen.{function}(status => 'x', partition => 'none')")).await, "22023");
     }
     fail_three(&db, "q", "b").await;
     for (query, rows) in expected {
@@ -96,19 +93,8 @@ async fn closed_dead_letters_are_exported_and_erased_after_their_partition_is_go
     }
     assert_eq!(db.rows("SELECT count(*) FROM queen.partition").await, "0");
     for (function, total) in [("list", "count(*)"), ("export", "count(*)"), ("failures", "sum(discarded)")] {
-        let query = format!("SELECT {total} FROM queen.dlq_{function}_v2('q', status => 'all', partition => 'a')");
+        let query = format!("SELECT {total} FROM queen.dlq_{function}('q', status => 'all', partition => 'a')");
         assert_eq!(db.rows(&query).await, "3", "{function}");
     }
     assert_eq!(db.rows("SELECT queen.erase('q', 'a', 'request') -> 'deadLetters'").await, "3");
-}
-
-#[tokio::test]
-async fn an_export_without_a_key_needs_no_right_to_the_functions_for_keys() {
-    let db = Db::new().await;
-    fail_three(&db, "q", "a").await;
-    db.run(
-        "REVOKE EXECUTE ON FUNCTION queen.dlq_export_v2, queen.dlq_list_v2 FROM queen_viewer; SET ROLE queen_viewer",
-    )
-    .await;
-    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_export('q')").await, "3");
 }

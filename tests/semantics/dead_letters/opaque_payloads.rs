@@ -31,20 +31,20 @@ async fn no_payload_changes_or_stops_a_list_a_search_a_plan_a_replay_or_a_repair
         let check = async |condition: String| {
             assert_eq!(db.rows(&format!("SELECT {condition}")).await, "t", "{shown}: {condition:.60}")
         };
-        check(format!("payload_text = {text} FROM queen.dlq_list()")).await;
+        check(format!("payload_text = {text} FROM queen.dlq_list_v2()")).await;
         check(format!(
             "strpos(queen.dlq_list_json(), {text}) > 0 AND strpos(queen.dlq_record_json('{id}'), {text}) > 0"
         ))
         .await;
-        check(format!("strpos(line, {text}) > 0 FROM queen.dlq_export()")).await;
-        check("count(*) = 0 FROM queen.dlq_export(payload => '$.** == 7')".to_owned()).await;
+        check(format!("strpos(line, {text}) > 0 FROM queen.dlq_export_v2()")).await;
+        check("count(*) = 0 FROM queen.dlq_export_v2(payload => '$.** == 7')".to_owned()).await;
         check(format!("length(queen.message_life('{}', 0)::text) > 0", batch.partition_id)).await;
         check(format!("value = '1' FROM queen.dlq_effect('{{{id}}}')")).await;
         for path in ["$.id == 1", "$.** == 7"] {
             check(format!("searched = 1 AND offsets = '{{}}' FROM queen.search_messages('{path}')")).await;
             check(format!(r#"queen.dlq_discard(NULL, 'test', 'n', '{{"payload": "{path}"}}') = 0"#)).await;
         }
-        let listed = "EXECUTE by_payload(NULL, NULL, NULL, NULL, NULL, 'pending', NULL, NULL, NULL, 10, false, NULL, '$.** == 7', NULL, NULL)";
+        let listed = "EXECUTE by_payload(NULL, NULL, NULL, NULL, NULL, 'pending', NULL, NULL, NULL, 10, false, NULL, '$.** == 7', NULL, NULL, NULL)";
         assert!(db.rows(listed).await.contains(r#""records":[]"#), "{shown}");
         let plan = format!("queen.dlq_plan('r', 'c', '{{{id}}}', dry_run => true) p");
         check(format!("length(p::text) < 50000 FROM {plan}")).await;

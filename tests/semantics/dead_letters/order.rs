@@ -2,7 +2,6 @@
 
 use crate::dead_letters::plans::{create_plan, query_json, run_replays};
 use crate::support::Db;
-use queen_tests::defaults;
 use serde_json::json;
 
 /// Pops each message of partition `p` as group `g`. Files those with these ids as dead letters, and completes the others.
@@ -57,15 +56,12 @@ async fn filter_overtaken_keeps_dead_letters_at_the_end_of_their_partition() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn with_older_defaults_the_messages_that_a_seek_has_skipped_overtake() {
+async fn the_messages_that_a_seek_has_skipped_overtake_nothing() {
     let db = Db::new().await;
     db.push_to("q", "p", "a b c").await;
     settle(&db, "g", "dlq").await;
     db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
-    for (version, later) in [("NULL", Some(2)), ("'0.4'", Some(2)), ("'0.5'", None), ("'0.6'", None)] {
-        db.run(&format!("SELECT queen.use_defaults({version})")).await;
-        assert_eq!(overtaken(&db).await["sample"]["a"], json!(later), "{version}");
-    }
+    assert_eq!(overtaken(&db).await["count"], 0);
 }
 
 #[queen_tests::on_parallel_engine]
@@ -177,7 +173,6 @@ async fn a_replay_from_another_key_is_a_new_message() {
 
 #[queen_tests::on_ordered_engine]
 async fn an_ignored_event_and_the_replay_of_another_group_overtake_nothing() {
-    defaults::pin_original("replayTo");
     let db = Db::new().await;
     db.configure("q", r#"{"replayTo": "group"}"#).await;
     let subscriber = r#"'q', 'g', '{"handlers": [{"types": ["Priced"]}]}'"#;

@@ -2,7 +2,6 @@
 
 use crate::dead_letters::plans::{query_json, set_actor, status};
 use crate::support::{Db, quote};
-use queen_tests::defaults;
 use queen_tests::shared_cluster;
 use serde_json::json;
 
@@ -185,8 +184,8 @@ async fn an_approved_repair_is_sent_from_a_restored_dump() {
 
 #[queen_tests::on_both_engines]
 async fn a_plan_names_the_other_groups_that_get_its_messages() {
-    defaults::pin_original("replayTo");
     let db = Db::new().await;
+    db.configure("q", r#"{"replayTo": "all"}"#).await;
     let id = file(&db, "1", "'boom'").await;
     let others = async |arguments: &str| {
         query_json(&db, &format!("SELECT queen.dlq_plan('r', 'c', '{{{id}}}', {arguments}) -> 'otherGroups'")).await

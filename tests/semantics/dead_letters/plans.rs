@@ -711,7 +711,7 @@ async fn dlq_stats_counts_replays_that_failed_again_even_after_their_removal() {
                  SELECT (queen.ack(m.partition_id, m.transaction_id, 'dlq', 'g', m.lease_id)).dlq FROM m";
     assert_eq!(db.rows(again).await, "t");
     assert_eq!(db.rows(figures).await, "0|1");
-    db.run("SELECT queen.dlq_delete_row(id) FROM queen.dlq_list('q', max_rows => 1)").await;
+    db.run("SELECT queen.dlq_delete_row(id) FROM queen.dlq_list_v2('q', max_rows => 1)").await;
     db.run("UPDATE queen.dlq_tally SET minute = minute - interval '2 hours'").await;
     db.run("SELECT queen.maintain()").await;
     assert_eq!(db.rows(figures).await, "0|1", "the count is kept after the dead letter is deleted");

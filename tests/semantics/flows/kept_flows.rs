@@ -3,7 +3,6 @@
 use crate::outcomes::job_ids::DAY;
 use crate::outcomes::results::{KEY, POP};
 use crate::support::{Db, quote};
-use queen_tests::defaults;
 
 const POP_LAST: &str = "queen.pop('last', 'g', subscription_mode => 'all')";
 
@@ -222,8 +221,8 @@ async fn a_replay_counts_as_it_has_ended_in_a_dropped_group() {
 
 #[queen_tests::on_both_engines]
 async fn the_groups_that_get_the_replay_stand_in_for_a_dropped_one() {
-    defaults::pin_original("replayTo");
     let db = Db::new().await;
+    db.configure("q", r#"{"replayTo": "all"}"#).await;
     db.flow_with("stop_on_failure", 1).await;
     db.settle_for_other("dlq").await;
     db.return_next(7).await;
@@ -410,8 +409,9 @@ async fn a_cancel_finds_a_member_after_a_seek_and_in_a_queue_without_its_group()
 
 #[tokio::test]
 async fn one_replay_serves_two_groups_and_a_cancel_finds_the_replays_of_both() {
-    defaults::pin_original("replayTo");
     let db = Db::new().await;
+    db.configure("q", r#"{"replayTo": "all"}"#).await;
+    db.configure("last", r#"{"replayTo": "all"}"#).await;
     let in_both = async |queue: &str, status: &str| {
         let pop = format!("unnest('{{g,h}}'::text[]) name, queen.pop('{queue}', name, subscription_mode => 'all')");
         db.rows(&format!(

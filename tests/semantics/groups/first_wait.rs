@@ -1,14 +1,13 @@
 //! A group that starts with new messages gets those since a consumer first waited for it.
 
 use crate::support::Db;
-use queen_tests::defaults;
 use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 
 const WAIT: &str = "CALL queen.wait('q', 'g', 0)";
 
 async fn queue() -> Db {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
     db.push("q", "old").await;
     db
@@ -16,7 +15,6 @@ async fn queue() -> Db {
 
 #[tokio::test]
 async fn first_pop_of_any_session_gets_the_messages_since_the_first_wait() {
-    defaults::pin_original("a new group starts at");
     let db = queue().await;
     let other = db.session().await;
     db.configure("q", r#"{"namespace": "n"}"#).await;
@@ -63,7 +61,6 @@ async fn next_that_cannot_subscribe_yet_counts_as_a_wait() {
 
 #[tokio::test]
 async fn first_pop_still_chooses_the_mode_and_may_roll_back() {
-    defaults::pin_original("a new group starts at");
     let db = queue().await;
     db.run(WAIT).await;
     db.run("CALL queen.wait('q', 'all', 0)").await;
@@ -87,7 +84,6 @@ async fn group_that_has_only_waited_holds_back_no_retention() {
 
 #[tokio::test]
 async fn drops_forget_the_first_wait() {
-    defaults::pin_original("a new group starts at");
     for drop in ["drop_consumer_group('g')", "drop_consumer_group('g', 'q')", "drop_queue('q')"] {
         let db = queue().await;
         db.run(WAIT).await;
@@ -99,7 +95,6 @@ async fn drops_forget_the_first_wait() {
 
 #[tokio::test]
 async fn wait_works_at_each_isolation_level_and_records_nothing_if_read_only() {
-    defaults::pin_original("a new group starts at");
     let db = queue().await;
     db.configure("q", r#"{"groupIdleSeconds": 3600}"#).await;
     let (reader, strict) = (db.session().await, db.session().await);

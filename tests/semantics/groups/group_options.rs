@@ -1,7 +1,6 @@
 //! A group's own order and limits. The layer model judges its deliveries by them.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 async fn option(db: &Db, group: &str, name: &str) -> String {
     db.rows(&format!("SELECT options ->> '{name}' FROM queen.consumer_groups WHERE consumer_group = '{group}'")).await
@@ -23,12 +22,12 @@ async fn an_ordered_worker_gets_its_order_whoever_starts_first() {
 
 #[tokio::test]
 async fn the_defaults_of_a_worker_leave_chosen_options_alone_and_it_names_its_changes() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     let chosen = r#"{"parallel": "none", "deadlines": false, "deadLetterTo": "", "completedRetentionSeconds": 0}"#;
     db.configure("q", chosen).await;
     let answer = db.rows(r#"SELECT queen.declare_jobs('q', 'g', '{"keepSeconds": 1}')"#).await;
-    assert!(answer.contains("keeps the order") && answer.contains("`q`: maxDeliveries from 0 to 15\""), "{answer}");
+    assert!(answer.contains("keeps the order") && answer.contains("`q`: maxDeliveries from 0 to 12\""), "{answer}");
     assert_eq!(db.rows(&format!("SELECT queen.configure('q') @> '{chosen}'")).await, "t");
 }
 

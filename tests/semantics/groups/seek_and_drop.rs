@@ -2,7 +2,6 @@
 
 use crate::support::{Batch, Db, INVALID_LEASE};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 /// Pushes a b, c and d, with a day between them.
 async fn push_on_three_days(db: &Db) {
@@ -158,8 +157,7 @@ async fn a_preview_of_a_seek_predicts_its_effect() {
 
 #[queen_tests::on_both_engines]
 async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
-    defaults::pin_original("a new group starts at");
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "a").await;
     db.push_to("q", "p2", "b").await;
     let batch = db.pop("'q', 'g', batch => 9, max_partitions => 0, subscription_mode => 'all'").await;
@@ -168,7 +166,7 @@ async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "0");
     assert_eq!(db.ack(&batch, "a", "completed").await, "no: consumer not found");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "0");
-    assert_eq!(db.pop("'q', 'g'").await.ids, "", "the subscription mode is new by default");
+    assert_eq!(db.pop("'q', 'g'").await.ids, "", "the group has lost its mode");
     db.push("q", "c").await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "c");
 }

@@ -3,7 +3,7 @@
 use crate::support::Db;
 use serde_json::{Value, json};
 
-/// A subscriber that reports as the libraries of 0.4.0 do.
+/// A subscriber that declares its settings, and then reports that it is alive.
 struct Process {
     db: Db,
     name: &'static str,
@@ -28,6 +28,7 @@ impl Process {
 
     async fn report(&self, mut details: Value) {
         details["jobTypes"] = json!(["a"]);
+        details["subscriber"] = self.settings.clone();
         self.db.run(&format!("SELECT queen.report_worker('{}', 'g', '{{q}}', '{details}')", self.name)).await;
     }
 

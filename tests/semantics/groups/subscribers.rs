@@ -136,29 +136,8 @@ pub async fn give_back(db: &Db, settings: &Value, answer: &Value) -> String {
 }
 
 #[tokio::test]
-async fn with_older_defaults_a_batch_that_waits_for_its_own_event_is_split() {
-    for version in ["NULL", "'0.4'"] {
-        let db = Db::new().await;
-        db.run(&format!("SELECT queen.use_defaults({version})")).await;
-        let settings = json!({"handlers": [{"types": ["a"], "batch": 4}], "ordered": false});
-        publish(&db, "k", "a1 a2 a3").await;
-        publish(&db, "l", "a4").await;
-        for calls in [&["4|0"][..], &["4|1"], &["4|2"], &["4|3"], &["2|4", "2|4"]] {
-            for call in calls {
-                assert_eq!(give_back(&db, &settings, &json!({"status": "retry", "delay": 2})).await, *call);
-            }
-            db.run("SELECT pg_sleep(2.1)").await;
-        }
-        let mut handled = handle(&db, &settings).await;
-        handled.sort();
-        assert_eq!(handled, ["a1", "a2", "a3", "a4"]);
-    }
-}
-
-#[tokio::test]
 async fn a_deferred_batch_stays_whole_and_takes_in_no_newer_event() {
     let db = Db::new().await;
-    db.run("SELECT queen.use_defaults('0.5')").await;
     let settings = json!({"handlers": [{"types": ["a"], "batch": 9}], "ordered": false});
     publish(&db, "k", "a1 x1 a2").await;
     publish(&db, "l", "a3").await;
@@ -250,11 +229,11 @@ async fn one_search_serves_all_leases_of_a_call() {
 }
 
 #[tokio::test]
-async fn a_cloud_event_is_found_by_its_header_in_any_case_and_still_by_its_member() {
-    for handled in ["paid", "card"] {
+async fn a_cloud_event_is_found_by_its_header_in_any_case_and_not_by_its_member() {
+    for (handled, expected) in [("paid", &["e"][..]), ("card", &[])] {
         let db = Db::new().await;
         db.run(r#"SELECT queen.push('q', '{"type": "card", "id": "e"}', headers => '{"Ce-Type": "paid"}')"#).await;
-        assert_eq!(handle(&db, &json!({"handlers": [{"types": [handled]}]})).await, ["e"]);
+        assert_eq!(handle(&db, &json!({"handlers": [{"types": [handled]}]})).await, expected);
     }
 }
 

@@ -1,12 +1,10 @@
 //! The subscription of a consumer group decides with which message it starts. The group's first pop stores it.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 #[queen_tests::on_both_engines]
-async fn a_named_group_starts_with_new_messages_by_default() {
-    defaults::pin_original("a new group starts at");
-    let db = Db::new().await;
+async fn a_named_group_with_the_mode_new_skips_the_stored_messages() {
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "old").await;
     assert_eq!(db.pop("'q', 'g', batch => 9").await.ids, "");
     db.push("q", "a b").await;
@@ -187,12 +185,11 @@ async fn a_pop_without_messages_subscribes_the_group() {
 
 #[queen_tests::on_both_engines]
 async fn a_pop_of_a_named_partition_uses_its_own_mode_unless_the_group_is_subscribed() {
-    defaults::pin_original("a new group starts at");
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push_to("q", "p1", "a").await;
     db.push_to("q", "p2", "b").await;
     assert_eq!(db.pop("'q', 'fresh', partition => 'p1', subscription_mode => 'all'").await.ids, "a");
-    assert_eq!(db.pop("'q', 'other', partition => 'p1'").await.ids, "", "the mode is new by default");
+    assert_eq!(db.pop("'q', 'other', partition => 'p1'").await.ids, "", "the database has the mode new");
     // A stored subscription has priority.
     db.pop("'q', 'stored'").await;
     assert_eq!(db.pop("'q', 'stored', partition => 'p1', subscription_mode => 'all'").await.ids, "");

@@ -1,7 +1,6 @@
 //! Automatic maintenance drops partitions without messages. Consumers and producers that know them do not notice.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 /// Deletes all messages of the queue, then runs two rounds of automatic maintenance: the first that sees the partitions
 /// empty drops them, and both delete rows that are no longer needed.
@@ -108,7 +107,6 @@ async fn a_partition_stays_while_a_consumer_or_a_producer_uses_it() {
 
 #[queen_tests::on_both_engines]
 async fn retention_goes_on_waiting_for_a_group_that_pops_by_name() {
-    defaults::pin_original("retention waits for");
     let db = Db::new().await;
     db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
     let (fast, slow) = ("'q', 'fast', subscription_mode => 'all', auto_ack => true", "'q', 'slow', partition => 'eu'");
@@ -117,7 +115,8 @@ async fn retention_goes_on_waiting_for_a_group_that_pops_by_name() {
     db.pop(&format!("{fast}, batch => 2, max_partitions => 2")).await;
     db.pop(&format!("{slow}, subscription_mode => 'all', auto_ack => true")).await;
     empty_queue(&db, "q").await;
-    assert_eq!(db.rows("SELECT partition, last_offset + 1 - log_start FROM queen.partitions").await, "eu|0");
+    let stored = "SELECT partition, last_offset + 1 - log_start FROM queen.partitions ORDER BY 1";
+    assert_eq!(db.rows(stored).await, "eu|0\nus|1");
 
     db.push_to("q", "eu", "b").await;
     db.pop(fast).await;
@@ -127,7 +126,7 @@ async fn retention_goes_on_waiting_for_a_group_that_pops_by_name() {
 
     db.run("SELECT queen.drop_consumer_group('slow', 'q')").await;
     empty_queue(&db, "q").await;
-    assert_eq!(db.partition_id("q", "eu").await, "");
+    assert_eq!(db.rows(stored).await, "");
 }
 
 #[tokio::test]
@@ -185,12 +184,9 @@ async fn a_dead_job_stays_dead_when_its_partition_is_empty() {
 
 #[queen_tests::on_both_engines]
 async fn a_partition_for_each_request_goes_and_its_only_reader_misses_nothing() {
-    defaults::pin_original("retention waits for");
     let db = Db::new().await;
     db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
-    let pop = |n| {
-        format!("'q', 'service-{}', partition => 'request-{n}', subscription_mode => 'all', auto_ack => true", n % 2)
-    };
+    let pop = |n| format!("'q', 'service', partition => 'request-{n}', auto_ack => true");
     for n in 0..6 {
         db.push_to("q", &format!("request-{n}"), "reply").await;
         assert_eq!(db.pop(&pop(n)).await.ids, "reply");

@@ -20,7 +20,6 @@ const TABLES: &str = "pg_class WHERE relnamespace = 'queen'::regnamespace AND re
 
 async fn shop() -> (Db, Clock) {
     let (db, clock) = Db::with_clock().await;
-    db.run(&queen_tests::defaults::recommended()).await;
     db.run(include_str!("growth.sql")).await;
     (db, clock)
 }

@@ -6,9 +6,17 @@ use crate::support::Db;
 const OWNERS: &str = "SELECT string_agg(DISTINCT consumer_group, ' ') FROM queen.processed_in_group";
 const FINDING: &str = "SELECT statement FROM queen.checkup() WHERE kind = 'once_forgets'";
 
-async fn with_defaults(version: &str) -> Db {
+async fn database() -> Db {
     let db = Db::new().await;
-    db.run(&format!("SET statement_timeout = 0; SELECT queen.use_defaults('{version}')")).await;
+    db.run("SET statement_timeout = 0").await;
+    db
+}
+
+/// Returns a database whose marks last 30 days, whatever the retention is.
+async fn with_fixed_lifetime() -> Db {
+    let db = database().await;
+    db.run(&queen_tests::alter_database(&db.name, &[("queen.processed_message_days", "30")])).await;
+    db.run("SET queen.processed_message_days = 30").await;
     db
 }
 
@@ -41,20 +49,20 @@ async fn add_marks(db: &Db, group: &str, count: i32, at: &str) {
 #[tokio::test]
 async fn a_late_seek_repeats_nothing_unless_the_checkup_has_warned() {
     let explicit = "SET queen.processed_message_days = 30";
-    for (version, setting, is_repeated) in [("0.6", "", "f"), ("0.6", explicit, "t"), ("0.5", "", "t")] {
-        let db = with_defaults(version).await;
+    for (setting, is_repeated) in [("", "f"), (explicit, "t")] {
+        let db = database().await;
         db.run(setting).await;
         book_new(&db, "q", 365, "ledger").await;
-        assert_eq!(db.rows(&format!("SELECT EXISTS ({FINDING})")).await, is_repeated, "{version} {setting}");
+        assert_eq!(db.rows(&format!("SELECT EXISTS ({FINDING})")).await, is_repeated, "{setting}");
         pass_days(&db, 40).await;
         db.run("SELECT queen.seek('q', 'ledger', to_timestamp => '2020-01-01')").await;
-        assert_eq!(book(&db, "q", "ledger").await, is_repeated, "{version} {setting}");
+        assert_eq!(book(&db, "q", "ledger").await, is_repeated, "{setting}");
     }
 }
 
 #[tokio::test]
 async fn the_checkup_warns_only_of_groups_with_marks_and_its_statement_keeps_them() {
-    let db = with_defaults("0.5").await;
+    let db = with_fixed_lifetime().await;
     book_new(&db, "month", 30, "mailer").await;
     keep_for(&db, "ever", 0).await;
     db.pop("'ever', 'reader'").await;
@@ -72,7 +80,7 @@ async fn the_checkup_warns_only_of_groups_with_marks_and_its_statement_keeps_the
 
 #[tokio::test]
 async fn each_group_follows_the_longest_retention_of_its_queues_in_its_tenant() {
-    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
+    let db = database().await;
     for (queue, days, group) in [("week", 7, "a"), ("week", 7, "b"), ("long", 60, "b"), ("ever", 0, "c")] {
         book_new(&db, queue, days, group).await;
     }
@@ -88,7 +96,7 @@ async fn each_group_follows_the_longest_retention_of_its_queues_in_its_tenant() 
 
 #[tokio::test]
 async fn the_marks_of_a_dropped_group_and_those_for_all_groups_follow_any_queue() {
-    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
+    let db = database().await;
     book_new(&db, "long", 60, "ledger").await;
     book_new(&db, "week", 7, "mailer").await;
     db.run("SELECT queen.process_once(name, gen_random_uuid()) FROM unnest('{mailer,other}'::text[]) name").await;
@@ -102,7 +110,7 @@ async fn the_marks_of_a_dropped_group_and_those_for_all_groups_follow_any_queue(
 
 #[tokio::test]
 async fn housekeeping_reads_few_of_the_marks_that_stay_and_follows_a_shorter_retention() {
-    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
+    let db = database().await;
     for (queue, days, group) in [("year", 365, "ledger"), ("week", 7, "mailer"), ("ever", 0, "audit")] {
         book_new(&db, queue, days, group).await;
     }
@@ -140,12 +148,12 @@ fn is_warned(db: &Db, group: &str) -> bool {
 
 #[tokio::test]
 async fn a_longer_lifetime_does_not_hide_that_marks_are_deleted() {
-    for (version, change) in [
-        ("0.5", "ALTER DATABASE :db SET queen.processed_message_days = 36500"),
-        ("0.5", "SELECT queen.use_defaults('0.6')"),
-        ("0.6", r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 0}')"#),
+    for (is_fixed, change) in [
+        (true, "ALTER DATABASE :db SET queen.processed_message_days = 36500"),
+        (true, "ALTER DATABASE :db RESET queen.processed_message_days"),
+        (false, r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 0}')"#),
     ] {
-        let db = with_defaults(version).await;
+        let db = if is_fixed { with_fixed_lifetime().await } else { database().await };
         book_new(&db, "q", 7, "ledger").await;
         db.run("SELECT queen.configure_group('q', 'slow', '{}'), queen.pop('q', 'plain', auto_ack => true)").await;
         pass_days(&db, 40).await;
@@ -156,7 +164,7 @@ async fn a_longer_lifetime_does_not_hide_that_marks_are_deleted() {
 
 #[tokio::test]
 async fn each_group_has_one_horizon_and_marks_of_unknown_groups_count_for_all() {
-    let db = with_defaults("0.5").await;
+    let db = with_fixed_lifetime().await;
     book_new(&db, "q", 0, "ledger").await;
     db.run("SELECT queen.pop('q', 'plain', auto_ack => true)").await;
     let rows = "SELECT count(*) FROM queen.mark_horizon";
@@ -173,7 +181,7 @@ async fn each_group_has_one_horizon_and_marks_of_unknown_groups_count_for_all() 
 
 #[tokio::test]
 async fn an_older_release_may_have_deleted_the_marks_before_the_oldest() {
-    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
+    let db = database().await;
     add_marks(&db, "ledger", 1, "now() - interval '1 day'").await;
     book_new(&db, "q", 0, "ledger").await;
     pass_days(&db, 40).await;
@@ -185,7 +193,7 @@ async fn an_older_release_may_have_deleted_the_marks_before_the_oldest() {
 
 #[tokio::test]
 async fn the_checkup_judges_a_consumer_without_a_group_by_its_messages() {
-    let db = with_defaults("0.5").await;
+    let db = with_fixed_lifetime().await;
     keep_for(&db, "week", 7).await;
     keep_for(&db, "ever", 0).await;
     for queue in ["week", "ever"] {

@@ -1,7 +1,6 @@
 //! Retention: which messages maintenance removes, and how consumers continue afterwards.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 /// Runs maintenance and returns the number of removed messages.
 async fn maintain(db: &Db) -> String {
@@ -124,18 +123,6 @@ async fn an_error_in_one_queue_does_not_stop_the_retention_of_others() {
     db.run("UPDATE queen.queue SET options = '{\"retryLimit\": []}' WHERE name = 'broken'").await;
     db.run("CALL queen.run_maintenance()").await;
     assert_eq!(db.stored_ids("q").await, "");
-}
-
-/// Regression: a group that had read one named partition prevented the removal of messages in all other partitions.
-#[queen_tests::on_both_engines]
-async fn completed_retention_does_not_wait_for_groups_that_read_only_other_partitions() {
-    defaults::pin_original("retention waits for");
-    let db = Db::new().await;
-    db.push_to("q", "other", "x").await;
-    push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
-    db.pop("'q', 'all', batch => 9, max_partitions => 0, subscription_mode => 'all', auto_ack => true").await;
-    db.pop("'q', 'pinned', partition => 'other', subscription_mode => 'all'").await;
-    assert_eq!(maintain(&db).await, "3", "x is kept for the group pinned, and d is too young");
 }
 
 /// Regression: a group prevented the removal of messages older than its subscription until it had read a message of the

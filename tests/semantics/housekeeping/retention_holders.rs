@@ -1,6 +1,7 @@
 //! Each group that holds retention back is reported by name, and `groupIdleSeconds` ends its hold.
 
 use crate::support::Db;
+use serde_json::json;
 
 const HELD: &str =
     "SELECT string_agg(concat(h ->> 'group', ':', h ->> 'messages'), ' ' ORDER BY h ->> 'group' COLLATE \"C\")
@@ -9,9 +10,9 @@ const STORED: &str = "SELECT messages FROM queen.queues";
 const BY_NAME: &str = "SELECT queen.pop('shop.orders', 'by_name', partition => 'eu', auto_ack => true)";
 
 /// Three groups have asked once, each in another way. `billing` has settled everything.
-async fn shop(defaults: &str, messages: i32) -> Db {
+async fn shop(messages: i32) -> Db {
     let db = Db::new().await;
-    db.run(&format!("SET statement_timeout = 0; SELECT queen.use_defaults('{defaults}')")).await;
+    db.run("SET statement_timeout = 0").await;
     db.run("SELECT queen.pop_matching('shop', consumer_group => 'polled')").await;
     db.run("CALL queen.wait('shop.orders', 'waited', 0)").await;
     db.configure("shop.orders", r#"{"completedRetentionSeconds": 60}"#).await;
@@ -34,7 +35,7 @@ async fn maintain_after(db: &Db, seconds: i32) {
 
 #[tokio::test]
 async fn each_holder_is_named_with_the_statement_that_drops_it() {
-    let db = shop("0.4", 10_000).await;
+    let db = shop(10_000).await;
     db.run("SELECT queen.pop('shop.orders', 'slow')").await;
     maintain_after(&db, 1).await;
     assert_eq!(db.rows(HELD).await, "by_name:10000 polled:10000 slow:10000 waited:10000");
@@ -52,21 +53,39 @@ async fn each_holder_is_named_with_the_statement_that_drops_it() {
 }
 
 #[tokio::test]
-async fn the_idle_time_ends_all_holds_only_with_the_new_defaults() {
-    for (defaults, held, stored) in [("0.4", "by_name:3 polled:3", "3"), ("0.5", "~", "0")] {
-        let db = shop(defaults, 3).await;
+async fn the_idle_time_ends_all_holds() {
+    let db = shop(3).await;
+    db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
+    maintain_after(&db, 500).await;
+    assert_eq!(db.rows(HELD).await, "by_name:3 polled:3 waited:3");
+    maintain_after(&db, 5000).await;
+    assert_eq!([db.rows(HELD).await, db.rows(STORED).await], ["~", "0"]);
+    assert_eq!(db.rows("SELECT count(*) FROM queen.subscription WHERE name = 'by_name'").await, "1");
+}
+
+#[tokio::test]
+async fn a_stored_queue_of_the_defaults_0_4_keeps_unused_holds_until_the_idle_time_is_set_again() {
+    for (defaults, held, stored) in [("0.4", "by_name:3 polled:3", "3"), ("0.5", "~", "0"), ("0.7", "~", "0")] {
+        let db = shop(3).await;
         db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
+        let setup =
+            json!({"setUpAs": null, "chosen": ["completedRetentionSeconds", "groupIdleSeconds"], "defaults": defaults});
+        db.store_old_options("shop.orders", json!({"jobSetup": setup})).await;
         maintain_after(&db, 500).await;
-        assert_eq!(db.rows(HELD).await, "by_name:3 polled:3 waited:3");
+        for other_change in ["{}", r#"{"owner": "ada"}"#] {
+            db.configure("shop.orders", other_change).await;
+            maintain_after(&db, 5000).await;
+            assert_eq!([db.rows(HELD).await, db.rows(STORED).await], [held, stored], "{defaults}, {other_change}");
+        }
+        db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
         maintain_after(&db, 5000).await;
-        assert_eq!([db.rows(HELD).await, db.rows(STORED).await], [held, stored], "{defaults}");
-        assert_eq!(db.rows("SELECT count(*) FROM queen.subscription WHERE name = 'by_name'").await, "1");
+        assert_eq!([db.rows(HELD).await, db.rows(STORED).await], ["~", "0"], "{defaults}");
     }
 }
 
 #[tokio::test]
 async fn a_hold_lasts_while_its_group_is_active_or_paused_and_returns_with_it() {
-    let db = shop("0.5", 3).await;
+    let db = shop(3).await;
     db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
     maintain_after(&db, 1).await;
     db.run("SELECT pg_sleep(5000)").await;

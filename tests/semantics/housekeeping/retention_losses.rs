@@ -2,7 +2,6 @@
 
 use crate::dead_letters::plans::{create_plan, file_dead_letters, status};
 use crate::support::Db;
-use queen_tests::defaults;
 
 async fn maintain_after(db: &Db, seconds: i32) {
     db.run(&format!("SELECT pg_sleep({seconds})")).await;
@@ -83,8 +82,8 @@ async fn only_a_completed_canary_widens_its_plan() {
 
 #[tokio::test]
 async fn configure_warns_of_options_that_defeat_each_other() {
-    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
+    db.configure("q", r#"{"completedRetentionSeconds": 0}"#).await;
     for (options, warning) in [
         (
             r#""delayedProcessing": 21600, "retentionSeconds": 7200"#,
@@ -107,34 +106,27 @@ async fn configure_warns_of_options_that_defeat_each_other() {
 
 #[tokio::test]
 async fn a_group_that_finds_a_queue_late_learns_what_was_deleted() {
-    defaults::pin_original("retention waits for");
-    for option in ["retentionSeconds", "completedRetentionSeconds"] {
-        let db = Db::new().await;
-        let polls =
-            "SELECT queen.pop_matching('n', NULL, m, subscription_mode => m) FROM unnest('{new,all}'::text[]) m";
-        db.run(&format!(
-            "{polls}; SELECT queen.pop_matching('elsewhere', NULL, 'late'), queen.pop_matching('n', NULL, 'dropped')"
-        ))
-        .await;
-        db.run("CALL queen.wait('q', 'waiting', 1)").await;
-        db.configure("q", &format!(r#"{{"namespace": "n", "{option}": 60}}"#)).await;
-        db.push("q", "a b").await;
-        db.run("SELECT queen.pop('q', batch => 9, auto_ack => true)").await;
-        maintain_after(&db, 61).await;
-        db.run(&format!(
-            "{polls}; SELECT queen.pop('q', 'waiting'), queen.pop('q', 'late'), queen.drop_consumer_group('dropped')"
-        ))
-        .await;
-        let counts = "SELECT string_agg(consumer_group || ' ' || deleted_unread, ', ' ORDER BY consumer_group) FROM queen.consumer_groups WHERE deleted_unread > 0";
-        for _ in 0..2 {
-            assert_eq!(db.rows(counts).await, "all 2, new 2, waiting 2");
-            maintain_after(&db, 0).await;
-        }
-        assert_eq!(
-            db.rows("SELECT count(*), (SELECT count(*) FROM queen.early_loss) FROM queen.problems()").await,
-            "3|0"
-        );
+    let db = Db::with_groups_starting_at_the_end().await;
+    let polls = "SELECT queen.pop_matching('n', NULL, m, subscription_mode => m) FROM unnest('{new,all}'::text[]) m";
+    db.run(&format!(
+        "{polls}; SELECT queen.pop_matching('elsewhere', NULL, 'late'), queen.pop_matching('n', NULL, 'dropped')"
+    ))
+    .await;
+    db.run("CALL queen.wait('q', 'waiting', 1)").await;
+    db.configure("q", r#"{"namespace": "n", "retentionSeconds": 60}"#).await;
+    db.push("q", "a b").await;
+    db.run("SELECT queen.pop('q', batch => 9, auto_ack => true)").await;
+    maintain_after(&db, 61).await;
+    db.run(&format!(
+        "{polls}; SELECT queen.pop('q', 'waiting'), queen.pop('q', 'late'), queen.drop_consumer_group('dropped')"
+    ))
+    .await;
+    let counts = "SELECT string_agg(consumer_group || ' ' || deleted_unread, ', ' ORDER BY consumer_group) FROM queen.consumer_groups WHERE deleted_unread > 0";
+    for _ in 0..2 {
+        assert_eq!(db.rows(counts).await, "all 2, new 2, waiting 2");
+        maintain_after(&db, 0).await;
     }
+    assert_eq!(db.rows("SELECT count(*), (SELECT count(*) FROM queen.early_loss) FROM queen.problems()").await, "3|0");
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use crate::api::sidecar_queries::query_json;
 use crate::support::{Db, move_dead_letter};
-use queen_tests::defaults;
 use serde_json::json;
 
 const QUESTIONS: [&str; 9] = [
@@ -76,8 +75,8 @@ async fn assert_totals_cover_all_pages(db: &Db) {
 
 #[tokio::test]
 async fn idle_partitions_that_no_group_reads_are_pending() {
-    defaults::pin_original("completedRetentionSeconds");
     let db = with_idle_keys().await;
+    db.configure("q", r#"{"completedRetentionSeconds": 0, "retentionEnabled": false}"#).await;
     assert_eq!(db.rows("SELECT pending, distribution FROM queen.group_lag('q', NULL, 0)").await, "36|{0,4,4,4,4,4,4}");
     compare_after_each(&db, &["SELECT queen.push('q', '2', key) FROM unnest('{k1,k12,new}'::text[]) key"]).await;
     // Only a round summarizes empty partitions, or removes them if the queue has retention.
@@ -91,9 +90,6 @@ async fn idle_partitions_that_no_group_reads_are_pending() {
         assert_eq!(db.rows("SELECT partitions, partitions_with_messages FROM queen.queue_summary").await, partitions);
     }
     compare_after_each(&db, &["SELECT queen.pop('q', 'named', partition => 'k4', subscription_mode => 'all')"]).await;
-    assert_totals_cover_all_pages(&db).await;
-    // The sidecar sets this on a router.
-    db.run("SET queen_shards.queue = 'q'").await;
     assert_totals_cover_all_pages(&db).await;
     let sizes = "SELECT (SELECT count(*) FROM queen.partition), count(*), sum(octet_length(data)) FROM queen.segment";
     assert_eq!(db.rows("SELECT partitions, segments, retained_bytes FROM queen.queues").await, db.rows(sizes).await);

@@ -1,6 +1,7 @@
-//! `queen.jobs`, `job`, `job_counts` and `find_jobs`.
+//! `queen.list_jobs`, `job`, `job_counts` and `find_jobs`.
 
-use crate::support::{Batch, Db};
+use crate::support::{Batch, Db, jobs};
+use serde_json::{Value, json};
 
 pub const POP: &str = "'q', 'g', subscription_mode => 'all', batch => 1";
 const PAYLOAD: &str = r#"'{"job_type": "mail", "payload": {"card": "hidden-card"}}'"#;
@@ -11,20 +12,18 @@ pub async fn fail(db: &Db, popped: &Batch, more: &str) {
     assert_eq!(db.rows(&nack).await, "t");
 }
 
-/// Returns a column of all jobs in a state, read in pages of two.
-async fn in_pages(db: &Db, arguments: &str, column: &str) -> String {
+/// Returns some fields of all jobs that match a filter, read in pages of two.
+async fn in_pages(db: &Db, filter: Value, fields: &[&str]) -> String {
     let (mut found, mut after) = (Vec::new(), "NULL".to_owned());
     loop {
-        let page =
-            format!("SELECT {column}, page_cursor FROM queen.jobs({arguments}, after => {after}, max_rows => 2)");
-        let page = db.rows(&page).await;
-        if page.is_empty() {
-            return found.join(" ");
-        }
-        assert!(page.lines().count() <= 2 && found.len() < 20, "{page}");
-        for (value, cursor) in page.lines().filter_map(|line| line.split_once('|')) {
-            found.push(value.to_owned());
-            after = format!("'{cursor}'");
+        let page = db.rows(&format!("SELECT queen.list_jobs('{filter}', {after}, 2)")).await;
+        let page: Value = serde_json::from_str(&page).unwrap();
+        let jobs = page["jobs"].as_array().unwrap();
+        assert!(jobs.len() <= 2 && found.len() < 20, "{page}");
+        found.extend(jobs.iter().map(|job| String::from_iter(fields.iter().map(|field| job[field].as_str().unwrap()))));
+        match page["next"].as_str() {
+            Some(next) => after = format!("'{next}'"),
+            None => return found.join(" "),
         }
     }
 }
@@ -35,8 +34,8 @@ async fn a_job_shows_its_worker_its_attempt_and_its_last_error() {
     let id = db.rows(&format!("SELECT message_id FROM queen.push('q', {PAYLOAD}, transaction_id => 'a')")).await;
     let shown = async |state: &str| {
         let columns =
-            "consumer_group, job_type, attempt, error, traceback, worker, due_at > now(), running_since <= now()";
-        db.rows(&format!("SELECT {columns} FROM queen.jobs('{state}')")).await
+            r#""group", "jobType", attempt, error, traceback, worker, "dueAt" > now(), "runningSince" <= now()"#;
+        db.rows(&format!("SELECT {columns} FROM {}", jobs(state))).await
     };
     let counts = async || db.rows("SELECT * FROM queen.job_counts('q', 'g')").await;
     assert_eq!(counts().await, "0|0|0");
@@ -80,9 +79,12 @@ async fn pages_have_each_job_once() {
     db.push("q", "a b c d e").await;
     db.pop("'q', 'g', subscription_mode => 'all', batch => 5").await;
     db.pop("'q', 'h', subscription_mode => 'all', batch => 2").await;
-    assert_eq!(in_pages(&db, "'running'", "consumer_group || transaction_id").await, "ga gb gc gd ge ha hb");
-    assert_eq!(in_pages(&db, "'running', 'q', 'h'", "transaction_id").await, "a b");
-    assert_eq!(in_pages(&db, "'running', 'other'", "transaction_id").await, "");
+    assert_eq!(in_pages(&db, json!({"state": "running"}), &["group", "transactionId"]).await, "ga gb gc gd ge ha hb");
+    assert_eq!(
+        in_pages(&db, json!({"state": "running", "queue": "q", "consumerGroup": "h"}), &["transactionId"]).await,
+        "a b"
+    );
+    assert_eq!(in_pages(&db, json!({"state": "running", "queue": "other"}), &["transactionId"]).await, "");
 
     db.run(
         "SELECT queen.push(CASE n WHEN 3 THEN 'r' ELSE 'q' END, '1', timer_key => n::text,
@@ -91,19 +93,14 @@ async fn pages_have_each_job_once() {
           WHERE timer_key > '3'",
     )
     .await;
-    assert_eq!(in_pages(&db, "'scheduled'", "timer_key").await, "2 3 4 5 6 1");
-    assert_eq!(in_pages(&db, "'scheduled', 'q'", "timer_key").await, "2 4 5 6 1");
+    assert_eq!(in_pages(&db, json!({"state": "scheduled"}), &["timerKey"]).await, "2 3 4 5 6 1");
+    assert_eq!(in_pages(&db, json!({"state": "scheduled", "queue": "q"}), &["timerKey"]).await, "2 4 5 6 1");
     assert_eq!(db.rows("SELECT * FROM queen.job_counts('q')").await, "5|7|0");
 
     db.run("SET queen.tenant = '0190aaaa-0000-7000-8000-000000000001'").await;
     assert_eq!(db.rows("SELECT * FROM queen.job_counts()").await, "0|0|0");
     assert_eq!(db.rows("SELECT queen.job('q', lpad('4', 32, '0')::uuid)").await, "~");
     assert_eq!(db.rows("SELECT queen.find_jobs(lpad('4', 32, '0')::uuid::text) -> 'scheduled'").await, "[]");
-    for arguments in
-        ["'dead'", "NULL", "'running', after => 'x'", "'scheduled', after => ''", "'running', max_rows => -1"]
-    {
-        assert_eq!(db.sqlstate(&format!("SELECT queen.jobs({arguments})")).await, "22023", "{arguments}");
-    }
 }
 
 #[tokio::test]
@@ -119,8 +116,8 @@ async fn a_scheduled_job_is_found_by_id_and_key_and_obeys_redaction() {
     }
     for (redacted, expected) in [(false, "mail|mail|t|scheduled"), (true, "~|~|f|scheduled")] {
         let shown = format!(
-            "SELECT l.job_type, j ->> 'jobType', j::text LIKE '%hidden-card%', j #>> '{{jobs,0,state}}'
-               FROM queen.jobs('scheduled', redacted => {redacted}) l, queen.job('q', '{id}', {redacted}) j"
+            "SELECT l #>> '{{jobs,0,jobType}}', j ->> 'jobType', j::text LIKE '%hidden-card%', j #>> '{{jobs,0,state}}'
+               FROM queen.list_jobs('{{}}', redacted => {redacted}) l, queen.job('q', '{id}', {redacted}) j"
         );
         assert_eq!(db.rows(&shown).await, expected);
     }
@@ -131,7 +128,7 @@ async fn a_schedule_is_found_by_name_but_is_no_scheduled_job() {
     let db = Db::new().await;
     db.run("SELECT queen.schedule('q', 'Nightly report', '0 0 29 2 *', '1')").await;
     assert_eq!(db.rows("SELECT queen.find_jobs('night') #>> '{schedules,0,name}'").await, "Nightly report");
-    let as_job = "SELECT (SELECT count(*) FROM queen.jobs('scheduled')), (queen.job_counts()).scheduled,
+    let as_job = "SELECT json_array_length(queen.list_jobs('{}') -> 'jobs'), (queen.job_counts()).scheduled,
                          queen.job('q', message_id), queen.run_now('q', message_id) FROM queen.timer";
     assert_eq!(db.rows(as_job).await, "0|0|~|unknown");
 }

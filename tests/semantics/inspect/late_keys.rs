@@ -24,7 +24,6 @@ async fn answer(db: &Db, times: usize, call: &str) {
 async fn shop(first_answer: &str, others: usize) -> Db {
     let db = Db::new().await;
     db.run("SET statement_timeout = 0").await;
-    db.run(&queen_tests::defaults::recommended()).await;
     db.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}')"#).await;
     db.push_to("q", "shop-5", "a b c").await;
     answer(&db, 1, first_answer).await;
@@ -51,10 +50,6 @@ async fn one_late_key_stays_a_warning_through_a_quiet_night() {
     db.run("SET queen.summary_min_partitions = 1; SET queen.automatic_maintenance = on; SELECT queen.maintain()").await;
     assert_eq!(db.rows("SELECT partitions FROM queen.queue_summary").await, "20");
     assert_eq!(verdict_after(&db, 1).await, "warning|true|1");
-    db.run("SELECT queen.use_defaults('0.5')").await;
-    assert_eq!(verdict_after(&db, 1).await, "critical|true|1");
-    let older = "SELECT description, details ->> 'keysText' ~ 'shop-5' FROM queen.problems() WHERE kind = 'behind'";
-    assert_eq!(db.rows(older).await, "retry_pause|t");
 }
 
 #[tokio::test]

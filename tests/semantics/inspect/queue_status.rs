@@ -1,7 +1,6 @@
 //! queue_status and partition_list with a prefix: how far groups are behind, and where.
 
 use crate::support::Db;
-use queen_tests::defaults;
 use serde_json::{Value, json};
 
 async fn status(db: &Db, arguments: &str) -> Value {
@@ -49,7 +48,7 @@ async fn partitions_are_listed_and_counted_by_the_delay_of_a_group() {
         (&json!("slow"), &json!(3), &json!(1), &json!(1), &json!(true), &json!("see incident 311"))
     );
     assert!(group["pausedBy"].is_string() && group["behindSeconds"].as_f64().unwrap() > 1000.0);
-    assert_eq!(slow["options"]["leaseTime"], defaults::by_defaults(60, 300));
+    assert_eq!(slow["options"]["leaseTime"], 300);
     let fast = status(&db, "'q', 'fast'").await;
     assert_eq!((&fast["distribution"], &fast["groups"][1]["group"]), (&json!([5, 0, 0, 0, 0, 0, 0]), &json!("fast")));
     assert_eq!(status(&db, "'q', 'unknown'").await["distribution"], json!([0, 0, 0, 0, 0, 0, 0]));

@@ -2,7 +2,6 @@
 
 use crate::support::Db;
 use queen_tests::clock::Clock;
-use queen_tests::defaults;
 use std::time::Duration;
 
 const POP: &str =
@@ -20,7 +19,6 @@ struct Scene {
 
 impl Scene {
     async fn new() -> Self {
-        defaults::pin(defaults::RECOMMENDED, "an ordered partition counts failures and deliveries");
         let (db, clock) = Db::with_clock().await;
         db.configure("q", "{}").await;
         db.pop("'q', 'g', subscription_mode => 'all'").await;

@@ -2,7 +2,6 @@
 
 use crate::dead_letters::plans::{create_plan, query_json, run_replays, set_actor};
 use crate::support::{Db, push_and_file_dead_letter};
-use queen_tests::defaults;
 use serde_json::{Value, json};
 
 async fn kinds(db: &Db) -> String {
@@ -99,8 +98,8 @@ async fn copies_of_dead_letters_need_no_reader() {
 
 #[queen_tests::on_both_engines]
 async fn a_large_queue_that_keeps_its_processed_messages_for_ever_is_reported() {
-    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     db.run("SELECT queen.push_many('q', array_fill('1'::jsonb, '{100000}'))").await;
     assert_eq!(kinds(&db).await, "~");
     db.pop("'q', 'g', subscription_mode => 'all', auto_ack => true").await;

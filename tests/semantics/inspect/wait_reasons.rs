@@ -1,14 +1,13 @@
 //! Why a message waits that a consumer has given back without a failure.
 
 use super::job_lists::{POP, fail};
-use crate::support::Db;
+use crate::support::{Db, jobs};
 
 const STORED: &str = "SELECT count(*) FROM queen.wait_reason";
-const RUN_NOW: &str = "SELECT queen.run_now('q', message_id) FROM queen.jobs('retrying')";
 
 /// Ends the pause, and gives the message back for an hour.
 async fn give_back(db: &Db, status: &str, text: &str) {
-    db.run(RUN_NOW).await;
+    db.run(&format!(r#"SELECT queen.run_now('q', "messageId") FROM {}"#, jobs("retrying"))).await;
     fail(db, &db.pop(POP).await, &format!(", status => '{status}', error => {text}")).await;
 }
 
@@ -16,10 +15,9 @@ async fn give_back(db: &Db, status: &str, text: &str) {
 async fn shown(db: &Db) -> String {
     db.rows(
         r#"SELECT DISTINCT e ->> 'error', e ->> 'waitReason', e ->> 'failedAt' IS NOT NULL
-             FROM queen.jobs('retrying') j,
-                  unnest(ARRAY[queen.job('q', j.message_id) #> '{jobs,0}',
-                               queen.list_jobs('{"state": "retrying"}') #> '{jobs,0}',
-                               queen.key_history('q', j.partition) #> '{groups,0,current}']) e"#,
+             FROM json_array_elements(queen.list_jobs('{"state": "retrying"}') -> 'jobs') j,
+                  unnest(ARRAY[j, queen.job('q', (j ->> 'messageId')::uuid) #> '{jobs,0}',
+                               queen.key_history('q', j ->> 'partition') #> '{groups,0,current}']) e"#,
     )
     .await
 }
@@ -31,20 +29,20 @@ async fn a_wait_shows_its_own_reason_and_hides_no_failure() {
     give_back(&db, "release", "NULL").await;
     assert_eq!((shown(&db).await, db.rows(STORED).await), ("~|~|f".into(), "0".into()));
     give_back(&db, "retry", "'busy'").await;
-    for (version, expected) in [("NULL", "~|busy|f"), ("'0.5'", "~|busy|f"), ("'0.6'", "busy|busy|f")] {
-        db.run(&format!("SELECT queen.use_defaults({version})")).await;
-        assert_eq!(shown(&db).await, expected);
-        assert_eq!(db.rows("SELECT queen.find_jobs('busy') #>> '{retrying,0,waitReason}'").await, "busy");
-    }
+    assert_eq!(shown(&db).await, "busy|busy|f");
+    assert_eq!(db.rows("SELECT queen.find_jobs('busy') #>> '{retrying,0,waitReason}'").await, "busy");
     for status in ["retry", "release"] {
         give_back(&db, status, &format!("'{status}'")).await;
         assert_eq!(db.rows(STORED).await, "1");
         db.run("SELECT queen.maintain()").await;
         assert_eq!(shown(&db).await, format!("{status}|{status}|f"));
     }
-    let others = "SELECT j.error, r.error, queen.find_jobs('RELEASE') #>> '{retrying,0,transactionId}'
-                    FROM queen.jobs('retrying') j, queen.job_result('q', j.message_id) r";
-    assert_eq!(db.rows(others).await, "release|~|a");
+    let others = format!(
+        r#"SELECT j.error, r.error, queen.find_jobs('RELEASE') #>> '{{retrying,0,transactionId}}'
+             FROM {}, queen.job_result('q', "messageId") r"#,
+        jobs("retrying")
+    );
+    assert_eq!(db.rows(&others).await, "release|~|a");
     give_back(&db, "release", "NULL").await;
     assert_eq!(shown(&db).await, "~|~|f");
 
@@ -62,7 +60,7 @@ async fn a_wait_shows_its_own_reason_and_hides_no_failure() {
 
 #[queen_tests::on_both_engines]
 async fn a_reason_is_masked_and_goes_with_its_message() {
-    for removal in ["drop_queue('q')", "erase('q', partition, 'request') FROM queen.jobs('retrying')"] {
+    for removal in ["drop_queue('q')", "erase('q', 'Default', 'request')"] {
         let db = Db::new().await;
         db.configure("q", r#"{"deadLetterPayload": "redact"}"#).await;
         db.push("q", "a").await;
@@ -80,7 +78,6 @@ async fn untried_messages_wait_for_the_first_of_their_key_only_where_order_is_ke
         let db = Db::new().await;
         db.configure("q", &format!(r#"{{"parallel": "{parallel}"}}"#)).await;
         db.push("q", "a b c").await;
-        db.run(&queen_tests::defaults::recommended()).await;
         db.run(
             "SELECT queen.ack_batch(json_agg(json_build_object(
                         'partitionId', partition_id, 'leaseId', lease_id, 'transactionId', transaction_id,
@@ -89,10 +86,9 @@ async fn untried_messages_wait_for_the_first_of_their_key_only_where_order_is_ke
                FROM queen.pop('q', 'g', subscription_mode => 'all', batch => 3)",
         )
         .await;
-        assert_eq!(db.rows("SELECT error FROM queen.jobs('retrying') ORDER BY 1").await, reasons);
+        assert_eq!(db.rows(&format!("SELECT error FROM {} ORDER BY 1", jobs("retrying"))).await, reasons);
         let history =
-            "SELECT jsonb_path_query_array(queen.key_history('q', partition)::jsonb, '$.events.groups.waitsFor')
-                         FROM queen.jobs('retrying') LIMIT 1";
+            "SELECT jsonb_path_query_array(queen.key_history('q', 'Default')::jsonb, '$.events.groups.waitsFor')";
         assert_eq!(db.rows(history).await, waits_for);
     }
 }

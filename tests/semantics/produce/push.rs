@@ -1,7 +1,6 @@
 //! Pushing: order, ids, transactions and savepoints.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 #[queen_tests::on_both_engines]
 async fn offsets_start_at_zero_and_follow_the_order_of_the_items() {
@@ -38,7 +37,7 @@ async fn the_first_push_creates_the_queue_and_its_partition_default() {
     db.run(r#"SELECT queen.push('shop.orders.eu', '1'); SELECT queen.push_batch('[{"queue":"shop.orders.eu","payload":1}]')"#).await;
     assert_eq!(db.rows("SELECT queue, partition, last_offset FROM queen.partitions").await, "shop.orders.eu|Default|1");
     let options = db.rows("SELECT namespace, task, options ->> 'leaseTime' FROM queen.queues").await;
-    assert_eq!(options, defaults::by_defaults("shop|orders|60", "shop|orders|300"));
+    assert_eq!(options, "shop|orders|300");
 }
 
 #[queen_tests::on_both_engines]

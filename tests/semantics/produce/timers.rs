@@ -1,7 +1,6 @@
 //! Timers: messages that are pushed now and stored later.
 
 use crate::support::{Db, quote};
-use queen_tests::defaults;
 
 impl Db {
     /// Makes all timers due, the one with the earliest `deliver_at` first.
@@ -153,7 +152,6 @@ async fn a_scheduled_duplicate_is_dropped_and_counted() {
 /// Regression: a timer of the HTTP API created a parallel queue, although its clients expect their messages in order.
 #[tokio::test]
 async fn a_scheduled_message_creates_its_queue_with_the_defaults_of_the_api_that_scheduled_it() {
-    defaults::pin_original("retryBackoff");
     let db = Db::new().await;
     let timers =
         r#"[{"op": "schedule", "queue": "NAME", "timerKey": "k", "delayMs": 0, "txn": "t", "payload": "MQ=="}]"#;

@@ -1,7 +1,6 @@
 //! The checkup names `deadLetterRules` that no consumer of the queue can trigger.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
 const FINDING: &str = "FROM queen.checkup() WHERE kind = 'ineffective_rules'";
 const RULES: &str = r#"{"deadLetterRules": [{"pattern": "has no sku", "class": "poison"}]}"#;
@@ -18,7 +17,6 @@ fn worker(group: &str, library: &str) -> String {
 
 async fn queue_with(options: &str, consumers: &[&str]) -> Db {
     let db = Db::new().await;
-    db.run(&defaults::recommended()).await;
     db.configure("q", options).await;
     for consumer in consumers {
         db.run(consumer).await;

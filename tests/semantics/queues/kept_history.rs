@@ -1,7 +1,6 @@
 //! Neither the checkup nor `problems` advises deleting messages that somebody keeps on purpose.
 
-use crate::support::Db;
-use queen_tests::defaults;
+use crate::support::{Db, PRESETS, Preset};
 
 const FOR_EVER: &str = r#"{"completedRetentionSeconds": 0}"#;
 const FOR_A_DAY: &str = r#"{"completedRetentionSeconds": 86400}"#;
@@ -10,16 +9,16 @@ const ALL_DEFAULTS: &str = r#"{"leaseTime": 300, "retryLimit": 3, "priority": 0,
     "maxSize": 0, "retentionSeconds": 0, "completedRetentionSeconds": 0, "encryptionEnabled": false}"#;
 const ADVICE: &str = "SELECT kind FROM queen.checkup() WHERE kind IN ('no_retention', 'copies_kept')";
 
-async fn with_defaults(version: &str) -> Db {
+async fn with_queue(preset: Preset) -> Db {
     let db = Db::new().await;
-    db.run(&format!("SELECT queen.use_defaults({version})")).await;
+    db.create("q", preset).await;
     db
 }
 
 #[tokio::test]
 async fn a_history_is_reported_unless_an_administrator_has_decided_to_keep_it() {
-    for version in ["NULL".to_owned(), format!("'{}'", defaults::RECOMMENDED)] {
-        let db = with_defaults(&version).await;
+    for preset in PRESETS {
+        let db = with_queue(preset).await;
         db.run("SELECT queen.push_many('q', array_fill('1'::jsonb, '{100000}'))").await;
         db.pop("'q', 'g', subscription_mode => 'all', auto_ack => true").await;
         db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
@@ -38,16 +37,16 @@ async fn a_history_is_reported_unless_an_administrator_has_decided_to_keep_it() 
             for call in calls {
                 db.configure("q", call).await;
             }
-            assert_eq!(db.rows(ADVICE).await, expected, "{version} {calls:?}");
+            assert_eq!(db.rows(ADVICE).await, expected, "{preset:?} {calls:?}");
             let problems = "SELECT kind FROM queen.problems() WHERE kind = 'no_retention'";
-            assert_eq!(db.rows(problems).await, expected, "{version} {calls:?}");
+            assert_eq!(db.rows(problems).await, expected, "{preset:?} {calls:?}");
         }
     }
 }
 
 #[tokio::test]
 async fn a_choice_that_is_taken_back_is_no_decision() {
-    let db = with_defaults("NULL").await;
+    let db = with_queue(Preset::QueenMq).await;
     db.configure("q", FOR_EVER).await;
     db.configure("q", r#"{"completedRetentionSeconds": null}"#).await;
     assert_eq!(db.rows(ADVICE).await, "no_retention");
@@ -55,8 +54,7 @@ async fn a_choice_that_is_taken_back_is_no_decision() {
 
 #[tokio::test]
 async fn the_choices_in_the_rows_of_releases_count_unless_a_client_has_sent_all_options() {
-    let db = with_defaults("NULL").await;
-    db.configure("q", "{}").await;
+    let db = with_queue(Preset::QueenMq).await;
     for (setup, expected) in [
         ("{}", "no_retention"),
         (r#"{"wantsNoRetention": true}"#, ""),
@@ -74,7 +72,7 @@ async fn the_choices_in_the_rows_of_releases_count_unless_a_client_has_sent_all_
 #[tokio::test]
 async fn only_the_explicit_setting_of_a_worker_is_a_decision() {
     for (settings, expected) in [(r#"{"setKeepSeconds": 0}"#, ""), (r#"{"keepSeconds": 0}"#, "no_retention")] {
-        let db = with_defaults("NULL").await;
+        let db = with_queue(Preset::QueenMq).await;
         db.run(&format!("SELECT queen.declare_jobs('q', 'g', '{settings}')")).await;
         assert_eq!(db.rows(ADVICE).await, expected, "{settings}");
     }
@@ -83,7 +81,7 @@ async fn only_the_explicit_setting_of_a_worker_is_a_decision() {
 #[tokio::test]
 async fn copies_of_dead_letters_are_reported_unless_they_are_kept_on_purpose() {
     for (options, expected) in [(r#"{"retentionSeconds": 0}"#, ""), (FOR_EVER, ""), (ALL_DEFAULTS, "copies_kept")] {
-        let db = with_defaults(&format!("'{}'", defaults::RECOMMENDED)).await;
+        let db = Db::new().await;
         db.configure("q", r#"{"deadLetterTo": "archive"}"#).await;
         db.configure("archive", options).await;
         assert_eq!(db.rows(ADVICE).await, expected, "{options}");

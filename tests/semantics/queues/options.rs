@@ -2,7 +2,6 @@
 
 use crate::support::{Db, quote};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 use queen_tests::shared_cluster;
 
 async fn option(db: &Db, queue: &str, name: &str) -> String {
@@ -11,50 +10,30 @@ async fn option(db: &Db, queue: &str, name: &str) -> String {
 
 #[tokio::test]
 async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
-    defaults::pin_original("retryLimit");
     let db = Db::new().await;
-    let response: serde_json::Value = serde_json::from_str(&db.rows("SELECT queen.configure('a.b')").await).unwrap();
-    let expected = serde_json::json!({"namespace": "", "task": "", "priority": 0, "leaseTime": 300, "retryLimit": 3, "retryDelay": 1000,
+    let mut expected = serde_json::json!({"namespace": "", "task": "", "priority": 0, "leaseTime": 300, "retryLimit": 3, "retryDelay": 1000,
             "maxSize": 0, "ttl": 3600, "deadLetterQueue": true, "dlqAfterMaxRetries": true, "delayedProcessing": 0, "windowBuffer": 0,
             "retentionEnabled": false, "retentionSeconds": 0, "completedRetentionSeconds": 0, "maxWaitTimeSeconds": 0,
             "minPopWaitTime": 0, "encryptionEnabled": false, "dedupWindowSeconds": 3600, "retentionSinkHold": "",
             "retentionSinkHoldMaxSeconds": 604_800, "deadLetterTo": "", "deadLetterRules": [], "deadLetterPayload": "keep",
             "redactionAllow": [], "requireApproval": false, "owner": "", "runbook": "", "severity": "", "deadLetterEffect": "",
-            "retryBackoff": "exponential", "retryMaxDelay": 0, "retryJitter": 0, "maxElapsedSeconds": 0, "maxDeliveries": 0,
+            "retryBackoff": "none", "retryMaxDelay": 0, "retryJitter": 0, "maxElapsedSeconds": 0, "maxDeliveries": 0,
             "deadlines": false, "autoPauseCount": 0, "autoPauseSeconds": 300, "groupIdleSeconds": 0,
-            "parallel": "default", "concurrency": 0, "partitionConcurrency": 0, "rateLimit": 0, "ratePeriodSeconds": 1,
+            "parallel": "none", "concurrency": 0, "partitionConcurrency": 0, "rateLimit": 0, "ratePeriodSeconds": 1,
             "overlappingPushes": "parallel", "requireDiscardApproval": false, "replayTo": "all"});
+    let answer = async |call: &str| -> serde_json::Value { serde_json::from_str(&db.rows(call).await).unwrap() };
+    db.run("SELECT queen.configure_json('a.c', '{}')").await;
+    assert_eq!(answer("SELECT queen.configure('a.c')").await, expected, "Queen MQ's preset");
+
+    let recommended = serde_json::json!({"namespace": "a", "task": "b", "retryLimit": 12, "retryBackoff": "exponential",
+            "retryJitter": 0.2, "maxDeliveries": 20, "deadlines": true, "retentionEnabled": true,
+            "completedRetentionSeconds": 604_800, "parallel": "default", "overlappingPushes": "all", "replayTo": "group"});
+    expected.as_object_mut().unwrap().extend(recommended.as_object().unwrap().clone());
+    let response = answer("SELECT queen.configure('a.b')").await;
     assert_eq!(response, expected);
-    let row = db.rows("SELECT queue, partitions, options FROM queen.queues").await;
+    let row = db.rows("SELECT queue, partitions, options FROM queen.queues WHERE queue = 'a.b'").await;
     assert!(row.starts_with("a.b|0|"), "configure creates no partition: {row}");
     assert_eq!(serde_json::from_str::<serde_json::Value>(&row[6..]).unwrap(), response);
-}
-
-#[tokio::test]
-async fn queues_that_sql_functions_create_have_other_defaults() {
-    defaults::pin_original("retryBackoff");
-    let db = Db::new().await;
-    let item = r#"[{"queue": "Q", "payload": 1}]"#;
-    for (queue, create, defaults) in [
-        ("push", "SELECT queen.push('Q', '1')".to_owned(), "exponential default"),
-        ("push_batch", format!("SELECT queen.push_batch('{item}')"), "exponential default"),
-        ("pop", "SELECT queen.pop('Q')".to_owned(), "exponential default"),
-        ("configure", "SELECT queen.configure('Q')".to_owned(), "exponential default"),
-        ("push_batch_json", format!("SELECT queen.push_batch_json('{item}')"), "none none"),
-        ("pop_json", "SELECT queen.pop_json('Q')".to_owned(), "none none"),
-        ("configure_json", "SELECT queen.configure_json('Q', '{}')".to_owned(), "none none"),
-        (
-            "transaction_json",
-            format!(r#"SELECT queen.transaction_json('[{{"type": "push", "items": {item}}}]')"#),
-            "none none",
-        ),
-    ] {
-        db.run(&create.replace('Q', queue)).await;
-        let options = [option(&db, queue, "retryBackoff").await, option(&db, queue, "parallel").await];
-        assert_eq!(options.join(" "), defaults, "{queue}");
-    }
-    db.run("SELECT queen.configure('push_batch_json', '{}', 'replace')").await;
-    assert_eq!(option(&db, "push_batch_json", "retryBackoff").await, "exponential");
 }
 
 #[queen_tests::on_both_engines]
@@ -81,9 +60,7 @@ async fn merge_keeps_other_options_and_replace_resets_them() {
     assert_eq!(option(&db, "q", "leaseTime").await, "300");
     assert_eq!(option(&db, "q", "namespace").await, "n");
     db.run(r#"SELECT queen.configure('q', '{"ttl": 1, "priority": null}', 'replace')"#).await;
-    for (name, value) in
-        [("retryLimit", defaults::by_defaults("3", "12")), ("namespace", ""), ("ttl", "1"), ("priority", "0")]
-    {
+    for (name, value) in [("retryLimit", "12"), ("namespace", ""), ("ttl", "1"), ("priority", "0")] {
         assert_eq!(option(&db, "q", name).await, value, "{name}");
     }
 }

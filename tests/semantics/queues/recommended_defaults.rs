@@ -1,100 +1,12 @@
-//! `queen.use_defaults`: what it changes, and what it leaves alone.
+//! How a queue with the recommended preset behaves, and what the checkup says if its options were changed.
 
 use crate::support::Db;
-use queen_tests::defaults;
 
-const USE: &str = "SELECT queen.use_defaults('0.4')";
 const WEEK: i32 = 604_800;
-
-/// Returns a database whose queue `old` is older than the call.
-async fn with_defaults() -> Db {
-    let db = Db::new().await;
-    db.push("old", "a").await;
-    db.run(USE).await;
-    db
-}
-
-async fn options(db: &Db, queue: &str, names: &str) -> String {
-    let columns = Vec::from_iter(names.split(' ').map(|name| format!("options ->> '{name}'"))).join(", ");
-    db.rows(&format!("SELECT {columns} FROM queen.queues WHERE queue = '{queue}'")).await
-}
-
-#[tokio::test]
-async fn new_queues_get_the_same_options_whoever_creates_them() {
-    let db = with_defaults().await;
-    db.run(
-        r#"SELECT queen.push('shop.a', '1'), queen.configure('shop.b'), queen.configure_json('shop.c', '{}'),
-                  queen.push_batch_json('[{"queue": "shop.d", "payload": 1}]'),
-                  queen.declare_jobs('shop.e', settings => '{"attempts": 13, "copies": false}'),
-                  queen.declare_events('shop.f', 'g', '{"handlers": [{"types": ["*"]}]}');
-           SELECT queen.pop('shop.g')"#,
-    )
-    .await;
-    let all =
-        "SELECT count(DISTINCT options - 'parallel' - 'task'), string_agg(options ->> 'parallel', ' ' ORDER BY queue)
-                 FROM queen.queues WHERE queue <> 'old'";
-    assert_eq!(db.rows(all).await, "1|default default none none all default default");
-    let names = "namespace task retentionEnabled completedRetentionSeconds retryLimit retryBackoff maxDeliveries replayTo overlappingPushes";
-    assert_eq!(options(&db, "shop.d", names).await, "shop|d|true|604800|12|exponential|20|group|all");
-}
-
-#[tokio::test]
-async fn a_queue_keeps_its_defaults_and_explicit_values() {
-    defaults::pin_original("retryLimit");
-    let db = with_defaults().await;
-    db.configure("new", r#"{"retryLimit": 1, "maxDeliveries": 2, "completedRetentionSeconds": 0}"#).await;
-    db.run(r#"SELECT queen.declare_jobs('new', settings => '{"keepSeconds": 5}')"#).await;
-    let names = "retryLimit maxDeliveries completedRetentionSeconds";
-    assert_eq!(options(&db, "new", names).await, "1|2|0");
-    db.run("SELECT queen.configure_json('old', '{}', 'replace'); SELECT queen.use_defaults(NULL)").await;
-    db.run("SELECT queen.configure_json('new', '{}', 'replace'), queen.configure('later')").await;
-    for (queue, expected) in [("old", "3|0|0"), ("new", "12|20|604800"), ("later", "3|0|0")] {
-        assert_eq!(options(&db, queue, names).await, expected, "{queue}");
-    }
-    assert_eq!(db.rows("SELECT queen.defaults() IS NULL, queen.defaults('new') ->> 'version'").await, "t|0.4");
-}
-
-#[tokio::test]
-async fn the_call_names_deletions_is_audited_and_leaves_the_compatibility_alone() {
-    defaults::pin_original("the audit log records it");
-    let db = Db::new().await;
-    db.run("SELECT queen.configure('q')").await;
-    let choices = "SELECT queen.compatibility(), queen.defaults() IS NOT NULL";
-    db.run(&format!("SELECT queen.set_compatibility('0.0.1'); COMMIT; BEGIN; {USE}; ROLLBACK")).await;
-    assert_eq!(db.sqlstate("SELECT queen.use_defaults('0.3')").await, "22023");
-    assert_eq!(db.rows(choices).await, "0.0.1|f");
-    assert_eq!(db.rows(USE).await.matches("DELETES").count(), 2);
-    db.run("SELECT queen.use_defaults('0.4.0'); SELECT queen.set_compatibility('0.0.1')").await;
-    assert_eq!(db.session().await.rows(choices).await, "0.0.1|t");
-    assert_eq!(db.rows("SELECT action, detail ->> 'to' FROM queen.dlq_events()").await, "defaults_chosen|0.4");
-}
-
-#[test]
-fn a_dump_keeps_the_choice() {
-    defaults::pin_original("dumps with data keep the choice");
-    let cluster = queen_tests::shared_cluster();
-    let (source, target) = (cluster.fresh_database_blocking(), cluster.empty_database());
-    cluster.psql(&source, &format!("SELECT queen.configure('old'); {USE}; SELECT queen.configure('new')"));
-    cluster.pg_restore(&cluster.pg_dump(&source, &["-Fc"]), &target, &[]);
-    let has = "SELECT concat(queen.defaults() IS NULL, queen.defaults('old') IS NULL, queen.defaults('new') IS NULL)";
-    assert_eq!(cluster.psql(&target, has).trim(), "ftf");
-}
-
-#[tokio::test]
-async fn a_new_group_gets_the_stored_messages_unless_somebody_has_chosen_otherwise() {
-    defaults::pin_original("a new group starts at");
-    let db = with_defaults().await;
-    db.push("new", "a").await;
-    for (pop, expected) in [("'new', 'g'", "a"), ("'old', 'g'", ""), ("'new', 'h', subscription_mode => 'new'", "")] {
-        assert_eq!(db.pop(pop).await.ids, expected, "{pop}");
-    }
-    db.run("SET queen.default_subscription_mode = 'new'").await;
-    assert_eq!(db.pop("'new', 'i'").await.ids, "");
-}
 
 #[queen_tests::on_both_engines]
 async fn retention_waits_for_every_known_group() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     db.run("SELECT queen.pop_matching('shop', consumer_group => 'late')").await;
     let queues = ["unread", "by_name", "shop.q", "settled"];
     for queue in queues {
@@ -111,15 +23,15 @@ async fn retention_waits_for_every_known_group() {
         db.run("SELECT queen.maintain()").await;
         db.rows("SELECT string_agg(queue, ' ' ORDER BY queue) FROM queen.messages()").await
     };
-    assert_eq!(kept().await, "by_name old shop.q unread");
+    assert_eq!(kept().await, "by_name shop.q unread");
     db.pop("'by_name', 'late', partition => 'Default', auto_ack => true").await;
     db.run("SELECT queen.pop_matching('shop', consumer_group => 'late', auto_ack => true)").await;
-    assert_eq!(kept().await, "old unread");
+    assert_eq!(kept().await, "unread");
 }
 
 #[queen_tests::on_both_engines]
 async fn a_message_waits_for_its_key() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     let key = |id: &str| format!("SET queen.encryption_keys = '{id}:{}'", id.repeat(64));
     db.run(&key("a")).await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -144,7 +56,7 @@ async fn problems_name_a_queue_that_waits_for_a_key_until_it_is_back() {
     let problem = "SELECT severity, description FROM queen.problems() WHERE kind = 'invalid_keys'";
     let waits = r#"critical|messages of queue "q" wait, because they are encrypted with a key that is not configured"#;
     for is_scheduled in [false, true] {
-        let db = with_defaults().await;
+        let db = Db::new().await;
         db.run(&key("a")).await;
         db.configure("q", r#"{"encryptionEnabled": true}"#).await;
         db.run(&format!("SELECT queen.push('q', '1', delay => {})", if is_scheduled { "'1 s'" } else { "NULL" })).await;
@@ -169,7 +81,7 @@ async fn problems_name_a_queue_that_waits_for_a_key_until_it_is_back() {
 
 #[queen_tests::on_both_engines]
 async fn the_copy_of_a_late_message_reaches_its_reader() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     let late = r#"headers => '{"x-deadline": "2020-01-01T00:00:00Z"}'"#;
     for (queue, target) in [("a", "a.dead"), ("b", "failures")] {
         db.configure(queue, &format!(r#"{{"deadLetterTo": "{target}"}}"#)).await;
@@ -183,7 +95,7 @@ async fn the_copy_of_a_late_message_reaches_its_reader() {
 
 #[queen_tests::on_both_engines]
 async fn the_recommended_limit_of_deliveries_cuts_no_chosen_retries() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 30, "retryBackoff": "none"}"#).await;
     db.push("q", "a").await;
     for _ in 0..31 {
@@ -198,24 +110,23 @@ async fn the_recommended_limit_of_deliveries_cuts_no_chosen_retries() {
         (r#"{"maxDeliveries": null}"#, "68"),
     ] {
         db.configure("q", changes).await;
-        assert_eq!(options(&db, "q", "maxDeliveries").await, limit, "{changes}");
+        assert_eq!(db.options("q", "maxDeliveries").await, limit, "{changes}");
     }
 }
 
 #[tokio::test]
 async fn copies_of_dead_letters_expire_and_are_in_no_namespace() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     db.run("SELECT queen.declare_jobs('shop.q'), queen.push('shop.q', '1')").await;
     db.run("SELECT queen.nack(lease_id, transaction_id, 'no', status => 'dlq') FROM queen.pop('shop.q')").await;
-    assert_eq!(options(&db, "shop.q.dead", "retentionEnabled namespace retentionSeconds").await, "true||2592000");
+    assert_eq!(db.options("shop.q.dead", "retentionEnabled namespace retentionSeconds").await, "true||2592000");
 }
 
 #[tokio::test]
 async fn problems_name_a_queue_that_the_reader_of_its_namespace_misses() {
-    defaults::pin_original("namespace and task");
     let db = Db::new().await;
     let problems = "FROM queen.problems() WHERE kind = 'outside_namespace'";
-    db.run("SELECT queen.configure('shop.it''s'), queen.push('shop.paid', '1')").await;
+    db.run("SELECT queen.configure_json('shop.it''s', '{}'), queen.push('shop.paid', '1')").await;
     assert_eq!(db.rows(&format!("SELECT queue {problems}")).await, "");
     db.run("SELECT queen.pop_matching('shop', consumer_group => 'g')").await;
     assert_eq!(db.rows(&format!("SELECT queue, consumer_group {problems}")).await, "shop.it's|g");
@@ -225,12 +136,12 @@ async fn problems_name_a_queue_that_the_reader_of_its_namespace_misses() {
 
 #[tokio::test]
 async fn checkup_finds_the_copies_that_the_defaults_do_not_delete() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     for suffix in [".dead", ".failed"] {
         db.configure(&suffix[1..], &format!(r#"{{"deadLetterTo": "{suffix}"}}"#)).await;
         db.configure(&format!("{}{suffix}", &suffix[1..]), "{}").await;
     }
-    let rows = "FROM queen.checkup() WHERE kind IN ('copies_kept', 'no_retention') AND subject <> 'old'";
+    let rows = "FROM queen.checkup() WHERE kind IN ('copies_kept', 'no_retention')";
     assert_eq!(db.rows(&format!("SELECT kind, subject {rows}")).await, "copies_kept|failed.failed");
     db.run(&db.rows(&format!("SELECT statement {rows}")).await).await;
     db.push("failed.failed", "copy").await;
@@ -242,7 +153,7 @@ async fn checkup_finds_the_copies_that_the_defaults_do_not_delete() {
 
 /// Runs the statements of this kind, and returns their subjects.
 async fn mend(db: &Db, kind: &str) -> String {
-    let rows = format!("FROM queen.checkup() WHERE kind = '{kind}' AND subject <> 'old'");
+    let rows = format!("FROM queen.checkup() WHERE kind = '{kind}'");
     let subjects = db.rows(&format!("SELECT string_agg(subject, ' ') {rows}")).await;
     db.run(&db.rows(&format!("SELECT coalesce(string_agg(statement, ' '), '') {rows}")).await).await;
     assert_eq!(db.rows(&format!("SELECT count(*) {rows}")).await, "0");
@@ -251,12 +162,12 @@ async fn mend(db: &Db, kind: &str) -> String {
 
 #[tokio::test]
 async fn the_reader_of_a_namespace_gets_no_copy_of_its_dead_letters() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     for (queue, creation) in [("shop.a", "configure"), ("shop.b", "pop"), ("shop.c", "declare_jobs")] {
         db.configure(queue, r#"{"deadLetterTo": ".failed"}"#).await;
         db.run(&format!("SELECT queen.{creation}('{queue}.failed'); SELECT queen.{creation}('{queue}.eu')")).await;
-        assert_eq!(options(&db, &format!("{queue}.failed"), "namespace task").await, "|");
-        assert_eq!(options(&db, &format!("{queue}.eu"), "namespace").await, "shop");
+        assert_eq!(db.options(&format!("{queue}.failed"), "namespace task").await, "|");
+        assert_eq!(db.options(&format!("{queue}.eu"), "namespace").await, "shop");
     }
     db.run("SELECT queen.configure('shop.it''s')").await;
     db.run(r#"SELECT queen.configure('shop.d', '{"deadLetterTo": "shop.it''s"}')"#).await;
@@ -272,7 +183,7 @@ async fn the_reader_of_a_namespace_gets_no_copy_of_its_dead_letters() {
 
 #[tokio::test]
 async fn checkup_finds_short_retries_beside_other_limits() {
-    let db = with_defaults().await;
+    let db = Db::new().await;
     db.configure("elapsed", r#"{"maxElapsedSeconds": 1}"#).await;
     for queue in ["limited", "subscribed"] {
         db.configure(queue, r#"{"retryLimit": 3}"#).await;
@@ -280,13 +191,5 @@ async fn checkup_finds_short_retries_beside_other_limits() {
     db.run(r#"SELECT queen.configure_group('limited', 'g', '{"maxDeliveries": 50}')"#).await;
     db.run(r#"SELECT queen.declare_events('subscribed', 'g', '{"handlers": [{"types": ["*"]}]}')"#).await;
     assert_eq!(mend(&db, "short_retries").await, "elapsed limited");
-    assert_eq!(options(&db, "elapsed", "maxElapsedSeconds").await, "3600");
-}
-
-#[tokio::test]
-async fn an_explicit_limit_stays_in_a_call_like_that_of_the_first_libraries() {
-    let db = with_defaults().await;
-    db.configure("q", r#"{"maxDeliveries": 0}"#).await;
-    db.configure("q", r#"{"maxDeliveries": 6, "parallel": "all", "deadlines": true, "deadLetterTo": ".dead"}"#).await;
-    assert_eq!(options(&db, "q", "maxDeliveries").await, "6");
+    assert_eq!(db.options("elapsed", "maxElapsedSeconds").await, "3600");
 }

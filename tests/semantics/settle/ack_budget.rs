@@ -1,8 +1,7 @@
 //! The retry limit: which failures count, and what happens to the message when it is reached.
 
-use crate::support::{Batch, Db};
+use crate::support::{Batch, Db, Preset};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
@@ -14,22 +13,27 @@ async fn leased(db: &Db) -> Batch {
 
 #[queen_tests::on_ordered_engine]
 async fn a_failed_message_is_redelivered_until_its_retries_are_used_up() {
-    let db = Db::new().await;
-    db.configure("q", r#"{"retryBackoff": "none", "retryLimit": 3}"#).await;
-    db.push("q", "a b").await;
-    let after_two_failures = defaults::by_defaults("a b", "a");
-    for failures in 1..=3 {
+    for (preset, after_two_failures) in [(Preset::Recommended, "a"), (Preset::QueenMq, "a b")] {
+        let db = Db::new().await;
+        db.create("q", preset).await;
+        db.configure("q", r#"{"retryBackoff": "none", "retryLimit": 3}"#).await;
+        db.push("q", "a b").await;
+        for failures in 1..=3 {
+            let batch = db.pop("'q', batch => 2").await;
+            assert_eq!(batch.ids, if failures <= 2 { "a b" } else { after_two_failures });
+            assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
+            assert_eq!(db.cursor("q", QUEUE_MODE).await, format!("-1|{failures}|f"));
+        }
         let batch = db.pop("'q', batch => 2").await;
-        assert_eq!(batch.ids, if failures <= 2 { "a b" } else { after_two_failures });
-        assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
-        assert_eq!(db.cursor("q", QUEUE_MODE).await, format!("-1|{failures}|f"));
+        assert_eq!((batch.ids.as_str(), batch.attempt), (after_two_failures, 4));
+        assert_eq!(db.ack(&batch, "a", "failed").await, "ok released dlq");
+        assert_eq!(db.cursor("q", QUEUE_MODE).await, "0|0|f", "the next message has all its retries");
+        assert_eq!(
+            db.rows("SELECT transaction_id, retry_count, reason FROM queen.dlq()").await,
+            "a|3|retries_exhausted"
+        );
+        assert_eq!(db.pop("'q', batch => 2").await.ids, "b");
     }
-    let batch = db.pop("'q', batch => 2").await;
-    assert_eq!((batch.ids.as_str(), batch.attempt), (after_two_failures, 4));
-    assert_eq!(db.ack(&batch, "a", "failed").await, "ok released dlq");
-    assert_eq!(db.cursor("q", QUEUE_MODE).await, "0|0|f", "the next message has all its retries");
-    assert_eq!(db.rows("SELECT transaction_id, retry_count, reason FROM queen.dlq()").await, "a|3|retries_exhausted");
-    assert_eq!(db.pop("'q', batch => 2").await.ids, "b");
 }
 
 #[queen_tests::on_both_engines]
@@ -109,8 +113,8 @@ async fn failed_messages_are_filed_if_either_option_is_on_and_status_dlq_always_
 
 #[queen_tests::on_both_engines]
 async fn the_status_retry_uses_up_no_retries() {
-    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     db.configure("q", r#"{"retryLimit": 1}"#).await;
     db.push("q", "a").await;
     for attempt in 1..=10 {
@@ -123,9 +127,8 @@ async fn the_status_retry_uses_up_no_retries() {
 
 #[queen_tests::on_both_engines]
 async fn expiry_release_renewal_and_status_retry_do_not_change_the_retry_count() {
-    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
-    db.retry_at_once("q").await;
+    db.create_as_queen_mq("q").await;
     db.push("q", "a").await;
     let batch = db.pop("'q'").await;
     assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
@@ -170,9 +173,8 @@ async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count()
 
 #[queen_tests::on_ordered_engine]
 async fn a_partial_completion_keeps_the_lease_and_the_retry_count() {
-    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
-    db.retry_at_once("q").await;
+    db.create_as_queen_mq("q").await;
     let batch = leased(&db).await;
     assert_eq!(db.ack(&batch, "b", "failed").await, "ok released");
     let batch = db.pop("'q', batch => 4").await;

@@ -2,7 +2,6 @@
 
 use crate::support::{Batch, Db, INVALID_LEASE, ack_items, quote, verdict_columns};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum AckFunction {
@@ -165,12 +164,12 @@ async fn ack_lease_completes_the_rest_after_a_partial_ack() {
 
 #[queen_tests::on_both_engines]
 async fn every_function_refuses_an_expired_lease() {
-    defaults::pin_original("the lease of a batch expires for the first time");
     for function in ACK_FUNCTIONS {
         if function == AckFunction::AckWithoutLease {
             continue;
         }
         let db = Db::new().await;
+        db.configure("q", r#"{"maxDeliveries": 0}"#).await;
         db.push("q", TEN_IDS).await;
         let old = db.pop("'q', 'g', batch => 10, subscription_mode => 'all'").await;
         db.expire_leases().await;

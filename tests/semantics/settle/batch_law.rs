@@ -2,10 +2,9 @@
 
 use crate::support::Db;
 use queen_tests::batch_consumer::Reporting;
-use queen_tests::batch_law::{self, Law, Policy};
+use queen_tests::batch_law::{Law, Policy};
 
 async fn assert_law(reporting: Reporting, policies: &[Policy]) {
-    batch_law::pin_defaults();
     let db = Db::new().await;
     for &policy in policies {
         Law { sql: &db.client, http: None }.assert_holds(reporting, policy).await;

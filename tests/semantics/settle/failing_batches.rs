@@ -2,16 +2,11 @@
 
 use crate::support::Db;
 use queen_tests::batch_consumer::{Consumer, OUTAGE_ERROR, Reporting, Script};
-use queen_tests::{batch_law, defaults, is_long};
+use queen_tests::is_long;
 use serde_json::{Value, json};
 
 /// The sum of the recommended pauses, from 1 to 2048 seconds.
 const SECONDS_OF_ALL_RETRIES: f64 = 4095.0;
-
-async fn database() -> Db {
-    batch_law::pin_defaults();
-    Db::new().await
-}
 
 fn exact_pauses() -> Value {
     json!({"retryJitter": 0})
@@ -34,7 +29,7 @@ async fn drain_one_key<'a>(
 
 #[tokio::test]
 async fn a_bad_message_delays_its_key_about_as_long_as_it_would_alone() {
-    let db = database().await;
+    let db = Db::new().await;
     for reporting in Reporting::AGAINST_GUIDE {
         let mut cases = vec![(1, 0), (200, 60)];
         if is_long() || reporting == Reporting::FirstMessage {
@@ -53,7 +48,7 @@ async fn a_bad_message_delays_its_key_about_as_long_as_it_would_alone() {
 
 #[tokio::test]
 async fn an_outage_of_two_hours_makes_at_most_two_dead_letters_for_each_key() {
-    let db = database().await;
+    let db = Db::new().await;
     let options = json!({"deadLetterRules": [{"pattern": "is down", "class": "transient", "code": "down"}]});
     let keys = if is_long() { 20 } else { 3 };
     for reporting in Reporting::AGAINST_GUIDE {
@@ -76,7 +71,7 @@ async fn an_outage_of_two_hours_makes_at_most_two_dead_letters_for_each_key() {
 
 #[tokio::test]
 async fn a_batch_that_fails_once_comes_again_whole() {
-    let db = database().await;
+    let db = Db::new().await;
     for reporting in Reporting::AGAINST_GUIDE {
         for keys in [1, 10] {
             let mut consumer =
@@ -93,7 +88,7 @@ async fn a_batch_that_fails_once_comes_again_whole() {
 
 #[tokio::test]
 async fn after_an_outage_of_ten_minutes_a_batch_of_10_000_needs_under_50_pops() {
-    let db = database().await;
+    let db = Db::new().await;
     for reporting in Reporting::AGAINST_GUIDE {
         if !is_long() && reporting != Reporting::WholeBatch {
             continue;
@@ -112,7 +107,7 @@ async fn after_an_outage_of_ten_minutes_a_batch_of_10_000_needs_under_50_pops() 
 
 #[tokio::test]
 async fn batches_are_whole_again_after_the_dead_letter() {
-    let db = database().await;
+    let db = Db::new().await;
     for reporting in Reporting::AGAINST_GUIDE {
         let consumer = drain_one_key(&db, &json!({}), reporting, 200, Script::with_bad([60])).await;
         assert_eq!(consumer.history.leases.last(), Some(&(61..200).collect()), "{reporting:?}");
@@ -122,7 +117,7 @@ async fn batches_are_whole_again_after_the_dead_letter() {
 /// Lets `failing` keys fail until each has come alone, waits `idle_seconds`, and pushes to ten healthy keys. Returns the pops until
 /// those are done.
 async fn pops_for_healthy_keys(options: &Value, failing: usize, idle_seconds: u32) -> usize {
-    let db = database().await;
+    let db = Db::new().await;
     let work = "SELECT pg_sleep(0.01)";
     let mut consumer =
         Consumer::of_new_queue(&db.client, options, Reporting::WholeBatch, Script::with_bad(0..failing)).await;
@@ -164,7 +159,7 @@ async fn keys_that_fail_alone_without_pauses_starve_no_healthy_ones() {
 
 #[tokio::test]
 async fn busy_keys_do_not_starve_a_message_that_must_come_alone() {
-    let db = database().await;
+    let db = Db::new().await;
     let options = json!({"retryBackoff": "none"});
     let mut consumer = Consumer::of_new_queue(&db.client, &options, Reporting::WholeBatch, Script::with_bad([0])).await;
     consumer.keys_per_lease = 10;
@@ -179,7 +174,7 @@ async fn busy_keys_do_not_starve_a_message_that_must_come_alone() {
 
 #[tokio::test]
 async fn failures_of_whole_batches_never_exceed_a_low_limit_of_deliveries() {
-    let db = database().await;
+    let db = Db::new().await;
     for (max_deliveries, retry_limit) in [(1, 0), (1, 12), (2, 0), (2, 1), (2, 12), (3, 3), (5, 12), (12, 12)] {
         for keys in [1, 10] {
             let options = json!({"maxDeliveries": max_deliveries, "retryLimit": retry_limit, "retryJitter": 0});
@@ -200,7 +195,7 @@ async fn failures_of_whole_batches_never_exceed_a_low_limit_of_deliveries() {
 
 #[tokio::test]
 async fn the_loop_of_the_guide_keeps_its_outcomes_attempts_and_pauses() {
-    let db = database().await;
+    let db = Db::new().await;
     let script = Script { timeouts: [(0, 2), (90, 3), (91, 1), (199, 12)].into(), ..Script::with_bad([60]) };
     let consumer = drain_one_key(&db, &exact_pauses(), Reporting::AsInGuide, 200, script).await;
     let history = &consumer.history;
@@ -216,7 +211,7 @@ async fn the_loop_of_the_guide_keeps_its_outcomes_attempts_and_pauses() {
 
 #[tokio::test]
 async fn timeouts_of_different_messages_do_not_add_up() {
-    let db = database().await;
+    let db = Db::new().await;
     let script = Script::default().with_single_timeouts((9..200).step_by(10));
     let consumer = drain_one_key(&db, &exact_pauses(), Reporting::BadMessage, 200, script).await;
     assert_eq!(consumer.history.completed.len(), 200);
@@ -225,7 +220,7 @@ async fn timeouts_of_different_messages_do_not_add_up() {
 
 #[tokio::test]
 async fn a_dead_letter_behind_timeouts_of_other_messages_has_its_own_counts() {
-    let db = database().await;
+    let db = Db::new().await;
     let script = Script::with_bad([129]).with_single_timeouts((9..129).step_by(10));
     let consumer = drain_one_key(&db, &exact_pauses(), Reporting::BadMessage, 200, script).await;
     let dead_letters =
@@ -237,7 +232,7 @@ async fn a_dead_letter_behind_timeouts_of_other_messages_has_its_own_counts() {
 
 #[tokio::test]
 async fn a_message_that_dies_at_its_first_try_inherits_no_retries() {
-    let db = database().await;
+    let db = Db::new().await;
     let options = json!({"deadLetterRules": [{"pattern": "is bad", "class": "permanent", "code": "bad"}]});
     let script = Script::with_bad([7]).with_single_timeouts([3]);
     drain_one_key(&db, &options, Reporting::BadMessage, 10, script).await;
@@ -247,24 +242,23 @@ async fn a_message_that_dies_at_its_first_try_inherits_no_retries() {
 }
 
 #[tokio::test]
-async fn with_older_defaults_a_failing_batch_stays_whole_until_its_first_message_is_dead() {
-    for (version, attempts) in [("0.6", 13), (defaults::ORIGINAL, 4)] {
-        defaults::pin(version, "The messages of a batch in an ordered partition share their counts");
-        let db = Db::new().await;
-        for reporting in [Reporting::WholeBatch, Reporting::EachMessage, Reporting::FirstMessage] {
-            let consumer = drain_one_key(&db, &json!({}), reporting, 30, Script::with_bad([20])).await;
-            let expected = [vec![30; attempts], vec![29]].concat();
-            assert_eq!(consumer.history.lease_sizes()[..=attempts], expected, "{version}, {reporting:?}");
-            let dead: Vec<usize> = if version == "0.6" { vec![0, 20] } else { (0..=20).collect() };
-            assert_eq!(consumer.dead_messages().await, dead, "{version}, {reporting:?}");
-        }
+async fn with_queen_mqs_preset_a_failing_batch_stays_whole_until_its_first_message_is_dead() {
+    let db = Db::new().await;
+    for reporting in [Reporting::WholeBatch, Reporting::EachMessage, Reporting::FirstMessage] {
+        let queue = format!("{reporting:?}");
+        db.create_as_queen_mq(&queue).await;
+        let mut consumer = Consumer::of_queue(&db.client, queue, reporting, Script::with_bad([20])).await;
+        consumer.push(0..30, |_| 0).await;
+        consumer.drain().await;
+        assert_eq!(consumer.history.lease_sizes()[..5], [30, 30, 30, 30, 29], "{reporting:?}");
+        assert_eq!(consumer.dead_messages().await, Vec::from_iter(0..=20), "{reporting:?}");
     }
 }
 
 #[tokio::test]
 async fn with_conflation_keys_that_fail_together_stay_together() {
     for (error, attempts) in [("timeout", 13), (r#"{"class": "permanent"}"#, 1)] {
-        let db = database().await;
+        let db = Db::new().await;
         db.retry_at_once("q").await;
         db.run("SELECT queen.push('q', '1', 'key ' || n % 3, n::text) FROM generate_series(1, 9) n").await;
         let fail_whole_batch = format!(
@@ -299,7 +293,7 @@ async fn urgent_messages_do_not_starve_one_that_must_come_alone() {
     for (pop, urgent_queue) in
         [("pop('q', 'g'", "q"), ("pop_matching(namespace => 'n', consumer_group => 'g'", "other")]
     {
-        let db = database().await;
+        let db = Db::new().await;
         for queue in ["q", "other"] {
             db.configure(queue, r#"{"retryBackoff": "none", "namespace": "n"}"#).await;
         }
@@ -318,7 +312,7 @@ async fn urgent_messages_do_not_starve_one_that_must_come_alone() {
 
 #[tokio::test]
 async fn the_retries_of_a_consumer_that_tells_messages_apart_take_no_pop_from_healthy_keys() {
-    let db = database().await;
+    let db = Db::new().await;
     db.configure("q", r#"{"retryBackoff": "none"}"#).await;
     db.run("SELECT queen.push('q', '0', 'bad-' || n) FROM generate_series(1, 3) n").await;
     let status = "CASE payload::text WHEN '0' THEN 'failed' ELSE 'completed' END";
@@ -334,7 +328,7 @@ async fn the_retries_of_a_consumer_that_tells_messages_apart_take_no_pop_from_he
 
 #[tokio::test]
 async fn without_redeliveries_the_dead_letters_of_a_whole_lease_keep_their_error() {
-    let db = database().await;
+    let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 1, "retryLimit": 0}"#).await;
     db.run("SELECT queen.push('q', '1', 'a'), queen.push('q', '2', 'b')").await;
     assert_eq!(pop_and_report(&db, "pop('q', 'g'", "'failed'").await, "1 2");

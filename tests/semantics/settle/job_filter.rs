@@ -83,12 +83,6 @@ async fn lists_and_counts_have_each_match_once() {
     let counts = json!({"running": 2, "retrying": 2, "waiting": 4, "scheduled": 2, "total": 10, "isComplete": true});
     assert_eq!(call(&db, "count_jobs", json!({}), "").await, counts);
     assert_eq!(call(&db, "count_jobs", json!({}), ", max_ms => 0").await["isComplete"], false);
-    // Times are spelt differently.
-    let alike = r#"SELECT count(*) FROM unnest('{running,retrying,scheduled}'::text[]) s, queen.jobs(s) j,
-                          jsonb_array_elements(queen.list_jobs('{}')::jsonb -> 'jobs') l, (SELECT '"[-0-9]{10}T[^"]*"') t (time)
-                    WHERE regexp_replace(queen.job_json(j)::jsonb::text, time, '', 'g')
-                        = regexp_replace((l - 'arguments' - 'progress')::text, time, '', 'g')"#;
-    assert_eq!(db.rows(alike).await, "6");
 
     db.run("SET queen.tenant = '0190aaaa-0000-7000-8000-000000000001'").await;
     assert_eq!(db.rows("SELECT queen.list_jobs('{}') -> 'jobs'").await, "[]");

@@ -2,7 +2,6 @@
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, LEASES, UNRESOLVABLE, verdict_columns};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 const UNKNOWN_LEASE: &str = "0190aaaa-0000-7000-8000-00000000000f";
 
@@ -47,8 +46,8 @@ async fn release_keeps_completed_messages() {
 
 #[queen_tests::on_both_engines]
 async fn an_expired_or_unknown_lease_cannot_be_used() {
-    defaults::pin_original("the lease of a batch expires for the first time");
     let db = Db::new().await;
+    db.configure("q", r#"{"maxDeliveries": 0}"#).await;
     let batch = lease_two_partitions(&db).await;
     db.expire_leases().await;
     let new_batch = db.pop("'q', partition => 'p1', batch => 9").await;

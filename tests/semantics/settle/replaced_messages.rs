@@ -1,6 +1,6 @@
 //! Failures, pauses and job lists follow the message that was delivered, also when conflation or retention replaces it.
 
-use crate::support::Db;
+use crate::support::{Db, jobs};
 
 const NEWEST: &str = "queen.pop('q', 'g', subscription_mode => 'all', conflation => true) m";
 const IN_ORDER: &str = "queen.pop('q', 'g', subscription_mode => 'all') m";
@@ -59,15 +59,15 @@ async fn jobs_run_now_and_job_state_mean_the_message_that_a_conflating_group_has
     let ids = [push(&db, 0).await, push(&db, 1).await, push(&db, 2).await].map(|id| format!("'{id}'")).join(", ");
     let each =
         |call: &str| format!("SELECT string_agg(queen.{call}('q', id, 'g'), ' ') FROM unnest(ARRAY[{ids}]::uuid[]) id");
-    let jobs = |state: &str| format!(r#"SELECT "offset", error FROM queen.jobs('{state}')"#);
+    let listed = |state: &str| format!(r#"SELECT "offset", error FROM {}"#, jobs(state));
     assert_eq!(fail(&db, NEWEST, "delay => '1 h'").await, "2|0");
     db.run("SELECT queen.maintain()").await;
-    assert_eq!(db.rows(&jobs("retrying")).await, "2|no 2");
+    assert_eq!(db.rows(&listed("retrying")).await, "2|no 2");
     assert_eq!(db.rows(&each("run_now")).await, "waiting waiting due");
 
     assert_eq!(db.rows(&format!("SELECT payload, failures FROM {NEWEST}")).await, "2|1");
     assert_eq!(db.rows(&each("job_state")).await, "waiting waiting running");
-    assert_eq!(db.rows(&jobs("running")).await, "2|no 2");
+    assert_eq!(db.rows(&listed("running")).await, "2|no 2");
 }
 
 #[tokio::test]

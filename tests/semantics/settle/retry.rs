@@ -2,7 +2,6 @@
 
 use crate::support::{Batch, Db, quote};
 use queen_tests::by_engine;
-use queen_tests::defaults;
 
 const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000, "retryJitter": 0, "retryLimit": 3}"#;
 
@@ -299,7 +298,7 @@ async fn the_queues_rules_decide_which_failures_are_retried_unless_the_consumer_
     assert_eq!(nack("no such account", "failed", "NULL").await, "t");
     assert_eq!(
         db.rows("SELECT reason, failure_class, error_code, retry_count, attempts FROM queen.dlq()").await,
-        format!("fatal|permanent|ACCOUNT|3|{}", defaults::by_defaults(by_engine(5, 4), 4))
+        "fatal|permanent|ACCOUNT|3|4"
     );
 }
 

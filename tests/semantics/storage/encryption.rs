@@ -1,7 +1,6 @@
 //! Encryption at rest: the first key encrypts payloads, and every key decrypts them.
 
 use crate::support::{Batch, Db, messages};
-use queen_tests::defaults;
 
 /// Two keys in the format of `queen.encryption_keys`.
 const KEY_ONE: &str = "one:0101010101010101010101010101010101010101010101010101010101010101";
@@ -111,8 +110,7 @@ async fn the_first_key_encrypts_and_later_keys_still_decrypt() {
 }
 
 #[queen_tests::on_both_engines]
-async fn a_payload_without_its_key_is_returned_encrypted_and_flagged() {
-    defaults::pin_original("a pop that lacks a key");
+async fn a_payload_without_its_key_is_listed_encrypted_and_flagged_but_not_delivered() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
     db.run("SELECT queen.push('q', '\"secret\"', transaction_id => 'a')").await;
@@ -121,13 +119,9 @@ async fn a_payload_without_its_key_is_returned_encrypted_and_flagged() {
         set_keys(&db, setting).await;
         let row = db.rows("SELECT payload_text, is_encrypted FROM queen.messages('q')").await;
         assert_eq!(row, format!("{stored}|t"), "{setting}");
-        let json = messages(&db.rows("SELECT queen.pop_json('q')").await);
-        assert_eq!(json[0]["isEncrypted"], true);
-        assert!(is_envelope(&json[0]["data"].to_string()));
-        db.expire_leases().await;
-        let popped = db.pop("'q'").await;
-        assert_eq!(popped.ids, "a", "the message is still delivered");
-        db.expire_leases().await;
+        for pop in ["pop", "pop_json"] {
+            assert_eq!(db.sqlstate(&format!("SELECT queen.{pop}('q')")).await, "QN010", "{pop}");
+        }
         // verify reports the missing key.
         let problem = db.rows("SELECT problem FROM queen.verify()").await;
         assert!(problem.contains("encrypted with a key that is not configured"), "{problem}");

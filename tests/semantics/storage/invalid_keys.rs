@@ -117,7 +117,7 @@ async fn the_key_file_may_have_lines_a_byte_order_mark_and_utf16() {
 #[tokio::test]
 async fn the_end_of_a_rotation_does_not_bring_back_the_alarm_of_an_early_removal() {
     let db = Db::new().await;
-    db.run(&format!("SELECT queen.use_defaults('0.4'); SET queen.encryption_key_file = '{}'", mend_keys(&db))).await;
+    db.run(&format!("SET queen.encryption_key_file = '{}'", mend_keys(&db))).await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
     db.push("q", "a").await;
     let alarms = "SELECT count(*) FROM queen.key_problems()";

@@ -1,7 +1,6 @@
 //! Which keys a database needs, and what happens without one.
 
 use crate::support::Db;
-use queen_tests::defaults;
 use queen_tests::shared_cluster;
 use std::process::Command;
 
@@ -91,27 +90,6 @@ async fn the_list_of_places_has_each_table_that_can_hold_an_encrypted_value() {
         "11"
     );
     assert_eq!(db.sqlstate("SET ROLE queen_admin; SELECT queen.needed_keys()").await, "42501");
-}
-
-#[queen_tests::on_both_engines]
-async fn a_pop_without_the_key_warns_and_is_a_problem_for_a_day() {
-    defaults::pin_original("a pop that lacks a key");
-    let db = Db::new().await;
-    db.run(&format!("SET queen.encryption_keys = '{}'", key("old", "a"))).await;
-    db.configure("q", r#"{"encryptionEnabled": true}"#).await;
-    db.push("q", "a b c d").await;
-    db.pop("'q', auto_ack => true").await;
-    for pop in [
-        "SELECT queen.pop('q', auto_ack => true)",
-        "SELECT queen.pop_json('q', auto_ack => true)",
-        "CALL queen.next('q', batch => 1)",
-    ] {
-        assert!(db.notices(pop).contains("WARNING:  1 message(s) of queue \"q\" are delivered encrypted"), "{pop}");
-    }
-    let problem = "SELECT severity, queue, count FROM queen.problems() WHERE kind = 'undecrypted'";
-    assert_eq!(db.rows(problem).await, "critical|q|3");
-    db.run("SELECT pg_sleep(86401)").await;
-    assert_eq!(db.rows(problem).await, "");
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use crate::dead_letters::plans::query_json;
 use crate::support::Db;
-use queen_tests::defaults;
 use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 use serde_json::{Value, json};
@@ -17,14 +16,10 @@ fn quiet(mode: &str) -> (String, String) {
     (mode.to_owned(), String::new())
 }
 
-/// Runs the statement with which the libraries of 0.1.0 start.
-async fn declare_as_released(db: &Db, attempts: i32) {
-    let defaults =
-        json!({"parallel": "all", "maxDeliveries": 3 * attempts, "deadLetterTo": ".dead", "deadlines": true});
-    db.run(&format!(
-        "SELECT queen.configure('q', CASE queen.configure('q') ->> 'maxDeliveries' WHEN '0' THEN '{defaults}'::jsonb ELSE '{{}}' END)"
-    ))
-    .await;
+/// Creates the row that a worker of 0.1.0 with five attempts has left. It does not say who has set an option.
+async fn create_as_first_release(db: &Db) {
+    let options = json!({"parallel": "all", "maxDeliveries": 15, "deadLetterTo": ".dead", "deadlines": true});
+    db.create_old_queue("q", options).await;
 }
 
 async fn options(db: &Db) -> String {
@@ -38,40 +33,37 @@ async fn options(db: &Db) -> String {
 
 #[tokio::test]
 async fn later_workers_raise_the_limit_and_none_lowers_it() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     assert_eq!(declare(&db, "g", json!({"attempts": 5})).await, quiet("parallel"));
-    assert_eq!(options(&db).await, "all|15|.dead|true|~");
+    assert_eq!(options(&db).await, "all|12|.dead|true|~");
     db.configure("q", r#"{"deadLetterTo": "", "deadlines": false}"#).await;
     declare(&db, "g", json!({"attempts": 25, "keepSeconds": 60})).await;
     declare(&db, "g", json!({"attempts": 1})).await;
-    declare_as_released(&db, 5).await;
-    assert_eq!(options(&db).await, "all|75||false|~");
+    assert_eq!(options(&db).await, "all|32||false|~");
     declare(&db, "g", json!({"attempts": u32::MAX, "deadLetterTo": "graves", "setKeepSeconds": 60})).await;
-    assert_eq!(options(&db).await, "all|2147483647|graves|false|60");
+    assert_eq!(options(&db).await, "all|2147483647||false|60");
 }
 
 #[tokio::test]
 async fn a_limit_that_a_released_library_has_set_is_raised() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
-    declare_as_released(&db, 5).await;
-    // Nothing is stored that 0.1.0 has not stored, so this is also the state after an update.
-    assert_eq!(db.rows("SELECT options LIKE '%jobSetup%' FROM queen.queue").await, "f");
+    create_as_first_release(&db).await;
     declare(&db, "g", json!({"attempts": 25, "copies": false, "keepSeconds": 60})).await;
-    assert_eq!(options(&db).await, "all|75|.dead|true|~");
+    assert_eq!(options(&db).await, "all|32|.dead|true|~");
 }
 
 #[tokio::test]
 async fn an_administrators_limit_and_target_stay() {
-    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
     for (first, limit) in [("released", 0), ("released", 15), ("current", 0), ("current", 6), ("none", 0)] {
         db.run("SELECT queen.drop_queue('q')").await;
         match first {
-            "released" => declare_as_released(&db, 5).await,
-            "current" => _ = declare(&db, "g", json!({})).await,
-            _ => {}
+            "released" => create_as_first_release(&db).await,
+            _ => db.create_as_queen_mq("q").await,
+        }
+        if first == "current" {
+            declare(&db, "g", json!({})).await;
         }
         db.configure("q", &json!({"maxDeliveries": limit, "deadLetterTo": "graves"}).to_string()).await;
         let (mode, notes) = declare(&db, "g", json!({"attempts": 25})).await;
@@ -79,7 +71,7 @@ async fn an_administrators_limit_and_target_stay() {
         assert_eq!(options(&db).await, format!("all|{limit}|graves|true|~"), "{first}");
         db.configure("q", r#"{"maxDeliveries": null}"#).await;
         declare(&db, "g", json!({"attempts": 25})).await;
-        assert_eq!(options(&db).await, "all|75|graves|true|~", "{first}");
+        assert_eq!(options(&db).await, "all|32|graves|true|~", "{first}");
     }
 }
 
@@ -114,18 +106,17 @@ async fn an_ordered_queue_with_another_group_keeps_all_its_options() {
 
 #[tokio::test]
 async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.create_old_queue("q", json!({})).await;
     let settings = json!({"ordered": true, "copies": false, "keepSeconds": 60});
     assert_eq!(declare(&db, "billing", settings).await, quiet("ordered"));
-    assert_eq!(options(&db).await, "default|15||true|60");
+    assert_eq!(options(&db).await, "default|12||true|60");
     let (mode, notes) = declare(&db, "mail", json!({})).await;
     assert!(mode == "ordered" && notes.contains("the group `billing` reads"), "{notes}");
     db.run("SELECT queen.drop_consumer_group('mail')").await;
     let (mode, notes) = declare(&db, "billing", json!({"attempts": 6})).await;
     assert!(mode == "ordered" && notes.contains("an ordered worker has set up"), "{notes}");
-    declare_as_released(&db, 5).await;
-    assert_eq!(options(&db).await, "default|18||true|60");
+    assert_eq!(options(&db).await, "default|13||true|60");
 
     db.configure("q", r#"{"parallel": "all"}"#).await;
     db.push_to("q", "ada", "a").await;
@@ -137,35 +128,34 @@ async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
 
 #[tokio::test]
 async fn a_queue_that_an_administrator_has_made_ordered_keeps_the_order_of_all_workers() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     declare(&db, "g", json!({})).await;
     db.configure("q", r#"{"parallel": "none"}"#).await;
     let advice = r#"the queue `q` keeps the order of its jobs, and so does the worker; to end it, run: SELECT queen.configure('q', '{"parallel": "all"}')"#;
-    assert_eq!(declare(&db, "g", json!({"attempts": 9})).await, ("ordered".to_owned(), advice.to_owned()));
-    assert_eq!(options(&db).await, "none|27|.dead|true|~");
+    assert_eq!(declare(&db, "g", json!({"attempts": 19})).await, ("ordered".to_owned(), advice.to_owned()));
+    assert_eq!(options(&db).await, "none|26|.dead|true|604800");
     assert_eq!(declare(&db, "g", json!({"ordered": true})).await, quiet("ordered"));
 }
 
 #[tokio::test]
 async fn a_worker_never_turns_on_a_retention_that_deletes_waiting_jobs() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     db.configure("q", r#"{"retentionSeconds": 5, "retentionEnabled": false}"#).await;
     assert_eq!(declare(&db, "g", json!({"keepSeconds": 60})).await, quiet("parallel"));
     let (_, notes) = declare(&db, "g", json!({"setKeepSeconds": 60})).await;
     assert!(notes.contains("retentionEnabled"), "{notes}");
-    assert_eq!(options(&db).await, "all|15|.dead|true|~");
+    assert_eq!(options(&db).await, "all|12|.dead|true|~");
 }
 
 #[tokio::test]
 async fn a_default_of_a_worker_deletes_no_messages_of_another_group() {
-    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
     db.pop("'q', 'audit'").await;
     assert_eq!(declare(&db, "g", json!({"keepSeconds": 60})).await, quiet("parallel"));
-    assert_eq!(options(&db).await, "all|15|.dead|true|~");
+    assert_eq!(options(&db).await, "all|12|.dead|true|~");
 }
 
 #[tokio::test]

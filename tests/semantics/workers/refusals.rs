@@ -2,7 +2,6 @@
 
 use crate::outcomes::results::POP;
 use crate::support::Db;
-use queen_tests::defaults;
 use std::time::Duration;
 
 /// Pops a job, refuses it twice as after a lost answer, and gives it back. Returns the pause.
@@ -20,7 +19,6 @@ async fn refuse(db: &Db, arguments: &str) -> String {
 
 #[queen_tests::on_both_engines]
 async fn the_wait_begins_at_the_first_refusal_by_any_worker_and_costs_no_rate() {
-    defaults::pin_original("unknownJobsWait");
     let (db, clock) = Db::with_clock().await;
     db.configure("q", r#"{"rateLimit": 2, "ratePeriodSeconds": 3600}"#).await;
     db.push("q", "a b c").await;
@@ -32,6 +30,8 @@ async fn the_wait_begins_at_the_first_refusal_by_any_worker_and_costs_no_rate() 
     clock.advance(Duration::from_secs(4));
     assert_eq!(refuse(&db, "'three', 'fax', '60 s'").await, "~");
 
+    // The wait that applies without an argument ends, too.
+    clock.advance(Duration::from_secs(900));
     db.run(r#"SELECT queen.report_worker('new', 'g', '{q}', '{"jobTypes": ["fax"]}')"#).await;
     for (arguments, pause) in
         [("'one', 'fax'", "1"), ("'one', 'fax', '0'", "~"), ("'one', NULL", "~"), ("'new', 'fax'", "~")]

@@ -1,6 +1,6 @@
 //! The settings of a worker delete no messages that another service may want to read again.
 
-use crate::support::Db;
+use crate::support::{Db, PRESETS};
 use serde_json::json;
 
 const YEAR: i32 = 31_536_000;
@@ -28,12 +28,13 @@ async fn a_worker_neither_starts_nor_shortens_the_retention_of_another_service()
         json!({}),
         json!({"completedRetentionSeconds": 1, "retentionEnabled": false}),
     ];
-    for version in ["NULL", "'0.4'", "'0.5'"] {
-        db.run(&format!("SELECT queen.use_defaults({version})")).await;
+    for preset in PRESETS {
         for reader in [CONSUMER, SUBSCRIBER, UNORDERED_SUBSCRIBER, ORDERED_GROUP] {
             for retention in &retentions {
-                let case = format!("{version}, {retention}, {reader}");
-                db.run(&format!("SELECT queen.drop_queue('q'), queen.configure('q', '{retention}'); {reader}")).await;
+                let case = format!("{preset:?}, {retention}, {reader}");
+                db.run("SELECT queen.drop_queue('q')").await;
+                db.create("q", preset).await;
+                db.run(&format!("SELECT queen.configure('q', '{retention}'); {reader}")).await;
                 // The first start can make it a queue for jobs.
                 let starts = [keep_finished(&db, 2).await, keep_finished(&db, 2).await];
                 db.push_to("q", "ada", "a").await;
@@ -53,15 +54,13 @@ async fn a_worker_neither_starts_nor_shortens_the_retention_of_another_service()
 #[tokio::test]
 async fn a_worker_may_lengthen_the_retention_of_another_service() {
     let db = Db::new().await;
-    for version in ["'0.4'", "'0.5'"] {
-        for reader in [CONSUMER, SUBSCRIBER] {
-            db.run(&format!("SELECT queen.use_defaults({version}); SELECT queen.drop_queue('q'); {reader}")).await;
-            assert_eq!(keep_finished(&db, YEAR).await, (YEAR, false));
-            assert_eq!(keep_finished(&db, YEAR).await, (YEAR, false));
-            assert_eq!(keep_finished(&db, YEAR - 1).await, (YEAR, true));
-            assert_eq!(keep_finished(&db, 0).await, (0, false), "0 means for ever");
-            assert_eq!(keep_finished(&db, YEAR).await, (0, true));
-        }
+    for reader in [CONSUMER, SUBSCRIBER] {
+        db.run(&format!("SELECT queen.drop_queue('q'); {reader}")).await;
+        assert_eq!(keep_finished(&db, YEAR).await, (YEAR, false));
+        assert_eq!(keep_finished(&db, YEAR).await, (YEAR, false));
+        assert_eq!(keep_finished(&db, YEAR - 1).await, (YEAR, true));
+        assert_eq!(keep_finished(&db, 0).await, (0, false), "0 means for ever");
+        assert_eq!(keep_finished(&db, YEAR).await, (0, true));
     }
 }
 
@@ -87,12 +86,12 @@ async fn a_guest_changes_no_option_when_it_starts_or_pops() {
 }
 
 #[tokio::test]
-async fn a_worker_shortens_retention_beside_other_workers_only_under_older_defaults() {
-    let db = Db::new().await;
-    for (version, expected) in [("NULL", (60, false)), ("'0.4'", (60, false)), ("'0.5'", (3600, true))] {
-        db.run(&format!("SELECT queen.use_defaults({version}); SELECT queen.drop_queue('q')")).await;
-        assert_eq!(keep_finished(&db, 3600).await, (3600, false), "it is alone");
+async fn a_worker_shortens_retention_only_while_no_other_group_of_workers_reads() {
+    for preset in PRESETS {
+        let db = Db::new().await;
+        db.create("q", preset).await;
+        assert_eq!(keep_finished(&db, 3600).await, (3600, false), "{preset:?}");
         db.run("SELECT queen.declare_jobs('q', 'billing')").await;
-        assert_eq!(keep_finished(&db, 60).await, expected, "{version}");
+        assert_eq!(keep_finished(&db, 60).await, (3600, true), "{preset:?}");
     }
 }

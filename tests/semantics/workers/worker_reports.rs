@@ -95,10 +95,7 @@ async fn a_worker_is_a_problem_while_its_slots_stay_stuck() {
     report(&db, "a", r#"{"concurrency": 2, "stuck": 2}"#).await;
     assert_eq!(db.rows(STUCK).await, "warning|a|2");
     report(&db, "a", one_of_two).await;
-    for (defaults, severity) in [("NULL", "info"), ("'0.5'", "info"), ("'0.6'", "warning")] {
-        db.run(&format!("SELECT queen.use_defaults({defaults})")).await;
-        assert_eq!(db.rows(STUCK).await, format!("{severity}|a|1"));
-    }
+    assert_eq!(db.rows(STUCK).await, "warning|a|1");
     report(&db, "a", "{}").await;
     report(&db, "a", one_of_two).await;
     assert_eq!(db.rows(STUCK).await, "");

@@ -3,12 +3,6 @@
 
 use super::*;
 
-async fn recommended() -> Db {
-    let db = Db::new().await;
-    db.run(&queen_tests::defaults::recommended()).await;
-    db
-}
-
 /// Runs the statement with which an advice ends.
 async fn follow(db: &Db, advice: &str) {
     db.run(&advice[advice.find("SELECT queen.").expect(advice)..]).await;
@@ -38,7 +32,7 @@ async fn assert_goes_on_in_order(db: &Db, group: &str) {
 
 #[tokio::test]
 async fn a_worker_gets_order_without_running_a_job_again() {
-    let (db, group, ordered) = (recommended().await, "ada''s", r#"{"ordered": true}"#);
+    let (db, group, ordered) = (Db::new().await, "ada''s", r#"{"ordered": true}"#);
     work_in_parallel(&db, group).await;
     follow(&db, &start_worker(&db, group, ordered).await).await;
     assert_eq!(start_worker(&db, group, ordered).await, "");
@@ -47,7 +41,7 @@ async fn a_worker_gets_order_without_running_a_job_again() {
 
 #[tokio::test]
 async fn a_worker_ends_the_order_without_running_a_job_again() {
-    let db = recommended().await;
+    let db = Db::new().await;
     start_worker(&db, "g", r#"{"ordered": true}"#).await;
     publish(&db, "k", "a").await;
     drain(&db, "g").await;
@@ -58,7 +52,7 @@ async fn a_worker_ends_the_order_without_running_a_job_again() {
 
 #[tokio::test]
 async fn a_queue_that_refuses_order_points_to_its_groups() {
-    let db = recommended().await;
+    let db = Db::new().await;
     work_in_parallel(&db, "g").await;
     assert!(db.notices(r#"SELECT queen.configure('q', '{"parallel": "none"}')"#).contains("queen.configure_group"));
     db.run(r#"SELECT queen.configure_group('q', 'g', '{"parallel": "none"}')"#).await;
@@ -67,7 +61,7 @@ async fn a_queue_that_refuses_order_points_to_its_groups() {
 
 #[tokio::test]
 async fn a_workers_new_group_is_told_which_jobs_it_repeats() {
-    let db = recommended().await;
+    let db = Db::new().await;
     work_in_parallel(&db, "g").await;
     let counts = r#"starts with 4 stored job(s), of which the group "g" is done with 2"#;
     let early = db.rows("SELECT a -> 'notes', a ->> 'changes' FROM queen.declare_jobs('q', 'early') a").await;
@@ -86,7 +80,7 @@ async fn a_workers_new_group_is_told_which_jobs_it_repeats() {
 
 #[tokio::test]
 async fn a_group_that_has_started_at_the_end_gets_each_message_once() {
-    let db = recommended().await;
+    let db = Db::new().await;
     publish(&db, "k", "a b").await;
     let advice = db.notices("SELECT queen.pop('q', 'g', subscription_mode => 'new')");
     publish(&db, "k", "c").await;
@@ -96,7 +90,7 @@ async fn a_group_that_has_started_at_the_end_gets_each_message_once() {
 
 #[tokio::test]
 async fn a_subscriber_takes_over_from_a_conflating_group() {
-    let db = recommended().await;
+    let db = Db::new().await;
     db.configure("q", "{}").await;
     db.run("SELECT queen.pop('q', 'g', conflation => true)").await;
     publish(&db, "k", "a").await;
@@ -109,7 +103,7 @@ async fn a_subscriber_takes_over_from_a_conflating_group() {
 
 #[tokio::test]
 async fn a_seek_for_a_new_type_repeats_no_work_under_once() {
-    let db = recommended().await;
+    let db = Db::new().await;
     db.run(r#"SELECT queen.push('q', '{"type": "u", "n": "ignored"}', 'k')"#).await;
     publish(&db, "k", "newer").await;
     let handle = |settings: &str| {

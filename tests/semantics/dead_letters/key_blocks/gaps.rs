@@ -1,7 +1,6 @@
 //! A call tells what groups will repeat, skip or lack, and is silent if there is nothing.
 
 use super::*;
-use queen_tests::defaults;
 
 const MOVE: &str = "SELECT queen.dlq_move_v1(id) -> 'warnings' FROM queen.dlq('q', 'g')";
 
@@ -120,22 +119,20 @@ async fn start_counts_only_for_a_new_group_and_a_renamed_one_is_warned() {
 async fn a_prepared_group_blocks_or_is_warned_once_unless_somebody_has_chosen() {
     let db = Db::new().await;
     let seek = "SELECT queen.seek('q', 'g', to_end => true)";
-    for (defaults, preparation, warns, followers) in [
-        ("0.4", seek, false, "b"),
-        ("0.5", seek, true, "b"),
-        ("0.6", seek, false, ""),
-        ("0.6", "SELECT queen.pop('q', 'g')", false, ""),
-        ("0.6", &set_blocking("false"), false, "b"),
-        ("0.6", &declaration("g", json!({"ordered": false})), true, "b"),
+    for (preparation, warns, followers) in [
+        (seek, false, ""),
+        ("SELECT queen.pop('q', 'g')", false, ""),
+        (&set_blocking("false"), false, "b"),
+        (&declaration("g", json!({"ordered": false})), true, "b"),
     ] {
-        db.run(&format!("SELECT queen.drop_queue('q'); SELECT queen.use_defaults('{defaults}')")).await;
+        db.run("SELECT queen.drop_queue('q')").await;
         db.configure("q", "{}").await;
         db.run(preparation).await;
         assert_eq!(declare(&db, "g", json!({})).await.contains("does not hold back"), warns, "{preparation}");
-        db.run("SELECT queen.use_defaults('0.6'), pg_sleep(1)").await;
+        db.run("SELECT pg_sleep(1)").await;
         assert_eq!(declare(&db, "g", json!({})).await, "[]");
         publish(&db, "k", "a b").await;
-        assert_eq!([fail_next(&db, "g").await, drain(&db, "g").await], ["a", followers], "{defaults}: {preparation}");
+        assert_eq!([fail_next(&db, "g").await, drain(&db, "g").await], ["a", followers], "{preparation}");
     }
 }
 
@@ -165,8 +162,9 @@ async fn a_seek_a_drop_and_an_erasure_count_unhandled_events() {
 
 #[queen_tests::on_both_engines]
 async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
-    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
+    db.run(&queen_tests::alter_database(&db.name, &[("queen.processed_message_days", "30")])).await;
+    db.configure("q", r#"{"completedRetentionSeconds": 0, "replayTo": "all"}"#).await;
     publish(&db, "k", "a b").await;
     drain(&db, "g").await;
     db.run("SELECT queen.process_once('c', gen_random_uuid(), 'g')").await;
@@ -192,7 +190,6 @@ async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
 #[tokio::test]
 async fn a_late_rewind_is_silent_if_the_marks_follow_the_retention() {
     let db = Db::new().await;
-    db.run(&queen_tests::defaults::recommended()).await;
     start(&db, r#"{"completedRetentionSeconds": 0}"#).await;
     drain(&db, "g").await;
     db.run("SELECT queen.process_once('c', gen_random_uuid(), 'g')").await;
@@ -311,7 +308,6 @@ async fn messages_that_a_group_would_never_get_do_not_count() {
 #[tokio::test]
 async fn a_replay_to_all_groups_reads_no_other_queue() {
     let db = Db::new().await;
-    db.run(&queen_tests::defaults::recommended()).await;
     start_blocked(&db, r#"{"replayTo": "all"}"#).await;
     db.run("SELECT queen.configure('q' || n), queen.configure_group('q', 'g' || n % 5) FROM generate_series(1, 60) n")
         .await;

@@ -26,16 +26,16 @@ async fn a_subscriber_stops_new_blocks_and_only_an_administrator_frees_keys() {
 }
 
 #[tokio::test]
-async fn the_new_defaults_apply_only_to_groups_that_an_ordered_subscriber_creates() {
+async fn a_group_blocks_from_its_first_ordered_subscriber_unless_that_declines() {
     let db = Db::new().await;
-    db.run("SELECT queen.use_defaults('0.4')").await;
-    declare(&db, "old", json!({})).await;
-    db.run("SELECT queen.use_defaults('0.5'); SELECT queen.pop('q', 'sql')").await;
-    assert!(declare(&db, "sql", json!({})).await.contains("existed before its first subscriber"));
+    // Up to 0.8.0, a subscriber could leave its group without a value.
+    declare(&db, "stored", json!({})).await;
+    db.run("UPDATE queen.subscription SET options = options::jsonb #- '{declared,blockOnDeadLetter}' #- '{blockOnDeadLetter}'").await;
+    db.run("SELECT queen.pop('q', 'sql')").await;
     for (group, settings, expected) in [
         ("new", json!({}), "true"),
-        ("old", json!({}), "~"),
-        ("sql", json!({}), "~"),
+        ("sql", json!({}), "true"),
+        ("stored", json!({}), "~"),
         ("unordered", json!({"ordered": false}), "~"),
         ("webhooks", json!({"blockOnDeadLetter": false}), "false"),
     ] {

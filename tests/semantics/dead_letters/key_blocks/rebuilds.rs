@@ -1,7 +1,6 @@
 //! A new group that follows the decisions of another.
 
 use super::*;
-use queen_tests::defaults;
 
 async fn rebuild(db: &Db, group: &str) -> String {
     declare(db, group, json!({"rebuildOf": "g"})).await
@@ -37,13 +36,13 @@ async fn a_rebuild_gets_the_last_decision_for_each_event_even_before_its_source(
 
 #[tokio::test]
 async fn a_rebuild_warns_of_what_it_cannot_follow_and_blocks_by_itself() {
-    defaults::pin("0.5", "blockOnDeadLetter of a group that exists before");
     let db = Db::new().await;
     start_blocked(&db, "{}").await;
     assert!(rebuild(&db, "r").await.contains("1 blocked key(s)"));
     db.run(&repair("A")).await;
     assert_eq!([drain(&db, "g").await, rebuild(&db, "r").await], ["A b c", "[]"]);
     assert_eq!([fail_next(&db, "r").await, drain(&db, "r").await], ["a", ""]);
+    db.run(r#"SELECT queen.configure_group('q', 'plain', '{"blockOnDeadLetter": false}')"#).await;
     drain(&db, "plain").await;
     assert!(rebuild(&db, "plain").await.contains("exists already"));
     assert!(declare(&db, "s", json!({"rebuildOf": "plain"})).await.contains("does not have blockOnDeadLetter"));
