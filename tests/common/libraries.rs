@@ -1,4 +1,4 @@
-//! Builds programs with the libraries for jobs of any release, whose sources are in `tests/releases/`.
+//! Builds programs with the libraries for jobs of this checkout or of the last release, whose sources are in `tests/releases/`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -11,10 +11,9 @@ pub fn older() -> Vec<&'static str> {
     versions
 }
 
-/// Returns the releases whose programs and requests are run: the last one, and in a long run all.
-pub fn with_programs_to_run() -> Vec<&'static str> {
-    let mut releases = older();
-    if crate::is_long() { releases } else { Vec::from_iter(releases.pop()) }
+/// Returns the release whose programs, libraries and requests are frozen. Of the others, only the stored data is.
+pub fn last() -> &'static str {
+    older().pop().expect("a release")
 }
 
 pub fn frozen(release: &str, file: &str) -> PathBuf {

@@ -1,21 +1,18 @@
-//! Programs that were written for the job libraries of a release work with today's libraries, and the libraries of that
-//! release work with today's extension. `programs/` has the programs that the next release freezes.
+//! Programs that were written for the job libraries of the last release work with today's libraries, and the libraries
+//! of that release work with today's extension. `programs/` has the programs that the next release freezes.
 //!
 //! A program gets a new database in `DATABASE_URL`, checks its own results, and has one argument:
 //!
 //! - `check` uses what the library offers.
 //! - `enqueue` leaves jobs of all kinds, and `work` runs them.
-//!
-//! The programs were written for the original defaults, and `check` asserts some of those.
 
 mod python_package;
 mod rollout;
 mod sixty_days;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::defaults::{ORIGINAL, RECOMMENDED};
 use queen_tests::libraries::{CURRENT, Program};
-use queen_tests::releases::{grant_singly, with_programs_to_run};
+use queen_tests::releases::{grant_singly, last as last_release};
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -24,14 +21,6 @@ const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The folder and the main file of each program. The slowest come first.
 const LANGUAGES: [(&str, &str); 3] = [("rust", "main.rs"), ("python", "main.py"), ("typescript", "main.ts")];
-
-/// Returns the releases that must have frozen programs.
-fn releases() -> Vec<&'static str> {
-    let mut versions = with_programs_to_run();
-    versions.retain(|version| !["0.0.1", "0.1.0"].contains(version));
-    assert!(!versions.is_empty());
-    versions
-}
 
 fn unpack_program(release: &str, language: &str) -> Result<PathBuf, Failed> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("library-programs").join(release);
@@ -76,7 +65,14 @@ impl Build {
     }
 
     fn check(&self) -> Result<(), Failed> {
-        let database = shared_cluster().database_with_defaults(ORIGINAL);
+        let database = shared_cluster().fresh_database_blocking();
+        self.check_as(SUPERUSER, &database)
+    }
+
+    /// Checks in a database whose migration calls `use_defaults`, as the manual of 0.8.0 has asked.
+    fn check_after_use_defaults(&self) -> Result<(), Failed> {
+        let database = shared_cluster().fresh_database_blocking();
+        shared_cluster().psql(&database, "SELECT queen.use_defaults('0.7')");
         self.check_as(SUPERUSER, &database)
     }
 
@@ -99,26 +95,20 @@ impl Build {
     }
 
     fn enqueue_for(&self, worker: &Self) -> Result<(), Failed> {
-        let database = shared_cluster().database_with_defaults(ORIGINAL);
+        let database = shared_cluster().fresh_database_blocking();
         self.run("enqueue", &database)?;
         worker.run("work", &database)
-    }
-
-    fn work_with_newest_defaults(&self) -> Result<(), Failed> {
-        let database = shared_cluster().database_with_defaults(RECOMMENDED);
-        self.run("enqueue", &database)?;
-        self.run("work", &database)
     }
 }
 
 fn frozen_program_works(release: &'static str, language: &'static str, main: &str) -> Result<(), Failed> {
     let source = unpack_program(release, language)?.join(main);
     let new = Build::new(&source, language, CURRENT);
-    new.check()?;
+    new.check_after_use_defaults()?;
     new.check_with_single_grants_of(release)?;
     let old = Build::new(&source, language, release);
     old.check()?;
-    old.work_with_newest_defaults()?;
+    old.check_after_use_defaults()?;
     old.enqueue_for(&new)?;
     new.enqueue_for(&old)
 }
@@ -132,10 +122,8 @@ fn next_program_works(language: &'static str, main: &str) -> Result<(), Failed> 
 fn main() -> ExitCode {
     let mut trials = Vec::new();
     for (language, main) in LANGUAGES {
-        for release in releases() {
-            let name = format!("{language}::the_program_of_{release}_works_with_its_library_and_with_ours");
-            trials.push(Trial::test(name, move || frozen_program_works(release, language, main)));
-        }
+        let name = format!("{language}::the_program_of_the_last_release_works_with_its_library_and_with_ours");
+        trials.push(Trial::test(name, move || frozen_program_works(last_release(), language, main)));
         let name = format!("{language}::the_program_for_the_next_release_works");
         trials.push(Trial::test(name, move || next_program_works(language, main)));
     }

@@ -1,7 +1,7 @@
 //! Runs the tests of the Python package `queen-jobs`. Each file in `clients/python/tests` is a test with its own database.
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::{SUPERUSER, defaults, shared_cluster};
+use queen_tests::{SUPERUSER, shared_cluster};
 use std::process::Command;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -18,7 +18,7 @@ pub fn trials() -> Vec<Trial> {
 fn run(name: &str) -> Result<(), Failed> {
     let cluster = shared_cluster();
     let (host, port) = (cluster.socket_dir().display(), cluster.port());
-    let database = cluster.database_with_defaults(defaults::of_run());
+    let database = cluster.fresh_database_blocking();
     // `--skip python_package::FILE::FUNCTION` leaves out a part of a file.
     let (skipped, prefix) = (Arguments::from_args().skip, format!("python_package::{name}::"));
     let skipped = skipped.iter().filter_map(|part| part.strip_prefix(&prefix));
@@ -27,7 +27,6 @@ fn run(name: &str) -> Result<(), Failed> {
         .args(skipped.map(|function| format!("--deselect=tests/{name}.py::{function}")))
         .current_dir(format!("{ROOT}/clients/python"))
         .env("DATABASE_URL", format!("host={host} port={port} user={SUPERUSER} dbname={database}"))
-        .env(defaults::VARIABLE, defaults::of_run())
         .output()
         .expect("this test needs Python packages: make python-packages");
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stdout).into()) }

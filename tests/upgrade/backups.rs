@@ -1,6 +1,6 @@
 //! queen never costs a database its backup: whoever could dump it still can, and each way to restore it works.
 
-use crate::{UPDATE, database_of, markdown, releases, restored, stderr};
+use crate::{UPDATE, database_of, last_release, markdown, releases, restored, stderr};
 use queen_tests::session::Session;
 use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, shared_cluster};
 use std::path::Path;
@@ -16,9 +16,8 @@ const FINDING: &str = "SELECT statement FROM queen.checkup() WHERE kind = 'backu
 fn migrations_of_the_guides() -> (String, String) {
     let pages = [include_str!("../../docs/guides/install.md"), include_str!("../../docs/guides/permissions.md")];
     let mut blocks: Vec<_> = pages.into_iter().flat_map(markdown::blocks).map(|block| block.code + "\n").collect();
-    blocks
-        .retain(|code| ["queen.use_defaults(", "queen.grant(", "queen.revoke("].iter().any(|call| code.contains(call)));
-    assert!(blocks.len() >= 4, "{blocks:?}");
+    blocks.retain(|code| ["queen.grant(", "queen.revoke("].iter().any(|call| code.contains(call)));
+    assert!(blocks.len() >= 3, "{blocks:?}");
     blocks
         .concat()
         .split_inclusive('\n')
@@ -81,7 +80,7 @@ fn maintain(cluster: &Cluster, database: &str) {
 #[test]
 fn a_read_only_login_dumps_before_and_after_an_update_and_each_way_of_restoring_works() {
     let (cluster, without_roles) = (shared_cluster(), Cluster::start_with(&[NO_BACKGROUND_WORKER]));
-    let source = restored(releases().pop().expect("a release"));
+    let source = restored(last_release());
     let (roles, migrations) = migrations_of_the_guides();
     cluster.psql(
         &source,

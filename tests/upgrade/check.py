@@ -6,11 +6,11 @@
   check   --dsn DSN --expect FILE              compares everything, then pushes and pops on (use a copy: it changes data)
   gaps    --dsn DSN --expect FILE              fails if a dumped table or column is empty, and FILE has no reason for that
   surface --dsn DSN                            prints the public functions, types, views, roles and settings as JSON
-  compat  --dsn DSN --surface FILE             fails if something in FILE is gone, has moved, or has lost a right
-  frozen  --dsn DSN --surface FILE             fails if a type or the result of a function in FILE has other columns
+  compat  --dsn DSN --surface FILE             prints what in FILE is gone, has moved, or has lost a right or its default
   schema  --dsn DSN [--same-as DSN]            prints every object of the extension, or compares two databases
 
-The last line is a figure (`surface` and plain `schema` write it to stderr). The exit status is 1 after a failure.
+Except for `compat`, the last line is a figure (`surface` and plain `schema` write it to stderr).
+The exit status is 1 after a failure.
 
 Names, payloads and offsets are the same in every run of `fill`. Ids and times differ, so a dump and its expect file
 belong together. Before a dump is restored, create the roles: CREATE ROLE upg_app; CREATE ROLE upg_operator;
@@ -23,7 +23,7 @@ from catalog import schema
 from checks import check
 from gaps import gaps
 from stored_data import fill
-from surface import compat, frozen, surface
+from surface import compat, surface
 from undumped import load
 
 
@@ -31,7 +31,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     made = {}
-    for command in (fill, load, check, gaps, surface, compat, frozen, schema):
+    for command in (fill, load, check, gaps, surface, compat, schema):
         made[command] = commands.add_parser(command.__name__)
         made[command].add_argument("--dsn", required=True)
         made[command].set_defaults(command=command)
@@ -39,17 +39,11 @@ def main():
     made[fill].add_argument(
         "--freeze", action="store_true", help="keep leases, pauses, plans and timers alive for 50 years"
     )
-    made[fill].add_argument("--kind", choices=["shop", "plain", "shard"], default="shop", help="the data set")
     made[check].add_argument("--expect", required=True)
     made[check].add_argument("--only-dumped", action="store_true", help="leave out what `load` adds")
     made[load].add_argument("--expect", required=True)
     made[gaps].add_argument("--expect", required=True)
-    made[frozen].add_argument("--surface", required=True)
     made[compat].add_argument("--surface", required=True)
-    made[compat].add_argument(
-        "--allow", action="append", default=[], metavar="NAME", help="accept changes of this object"
-    )
-    made[compat].add_argument("--strict", action="store_true", help="also fail if a default has changed")
     made[schema].add_argument("--same-as", metavar="DSN")
     options = parser.parse_args()
     sys.exit(options.command(options))

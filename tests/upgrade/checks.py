@@ -11,10 +11,10 @@ from job_checks import JOB_CHECKS
 from plain_checks import plain_steps
 from questions import answer, each_question
 from stored_blocks import check_blocks
-from stored_defaults import check_defaults, check_unused_hold
 from stored_grants import check_grants
 from stored_groups import check_ignored, check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
+from stored_presets import check_unused_hold, preset_steps
 from undumped import check_undumped
 
 
@@ -34,8 +34,7 @@ def steps(db, facts):
         assert event.get("login") in (None, "", "upg_operator"), f"the audit log names the login {event['login']!r}"
 
     yield "login of an old event", login_is_not_invented
-    if "defaults" in facts:
-        yield "the recommended defaults stay", partial(check_defaults, db, facts)
+    yield from preset_steps(db, facts)
 
     def settle(lease):
         partition, first = lease["messages"][0]
@@ -158,17 +157,16 @@ def steps(db, facts):
             "repaired", db.one("SELECT queen.dlq_repair(%s::uuid, %s::json, 'fix') ->> 'result'", *facts["repair"])
         ),
     )
-    if db.has("dlq_note"):  # Since then, the steps of a plan name its queue.
-        yield (
-            "the audit log of a queue has the end of an old plan",
-            lambda: expect(
-                1,
-                db.one(
-                    "SELECT count(*) FROM queen.dlq_events('up.pay', %s::uuid) WHERE action = 'plan_done'",
-                    plans["approved"],
-                ),
+    yield (
+        "the audit log of a queue has the end of an old plan",
+        lambda: expect(
+            1,
+            db.one(
+                "SELECT count(*) FROM queen.dlq_events('up.pay', %s::uuid) WHERE action = 'plan_done'",
+                plans["approved"],
             ),
-        )
+        ),
+    )
     for queue in ("up.secret", "up.redacted"):
 
         def move(queue=queue):
@@ -238,7 +236,10 @@ def steps(db, facts):
     yield "a role with direct grants pushes, and reads queen.queues", as_application
 
     if "unused hold" in facts:
-        yield "a queue of the defaults 0.4 keeps what an unused group holds", partial(check_unused_hold, db)
+        yield (
+            "a queue of the defaults 0.4 keeps what an unused group holds, until its option is set again",
+            partial(check_unused_hold, db),
+        )
 
     def maintain():
         db.rows("SELECT queen.maintain()")

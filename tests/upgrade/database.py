@@ -45,14 +45,6 @@ class Database:
         rows = self.rows(sql, *values)
         return next(iter(rows[0].values())) if rows else None
 
-    def has(self, function):
-        return (
-            self.one(
-                "SELECT count(*) FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname = %s", function
-            )
-            > 0
-        )
-
     def configure(self, queue, **options):
         options = {"dedupWindowSeconds": 2_000_000_000, "retryBackoff": "none", **options}
         self.rows("SELECT queen.configure(%s, %s)", queue, Jsonb(options))

@@ -19,29 +19,17 @@ clean_up() {
 }
 trap clean_up EXIT
 new_cluster "$folder" unused
-settings=(listen_addresses= port=6432 fsync=off queen.background_worker=off)
+start_cluster "$folder" listen_addresses= port=6432 fsync=off queen.background_worker=off
 connection=(-h "$folder" -p 6432 -U postgres)
+"$bin/psql" -Xq "${connection[@]}" -c 'CREATE DATABASE shop' -c 'CREATE EXTENSION queen'
 
 # data_set DATABASE COMMAND ARGUMENT...
 data_set() { target/python/bin/python -B tests/upgrade/check.py "${@:2}" --dsn "host=$folder port=6432 user=postgres dbname=$1"; }
 
-# The clock is more than a year behind, so that these messages are older than any usual retention.
-faketime=(/usr/lib/*/faketime/libfaketime.so.1)
-LD_PRELOAD=${faketime[0]} FAKETIME=-400d FAKETIME_DONT_FAKE_MONOTONIC=1 start_cluster "$folder" "${settings[@]}"
-"$bin/psql" -Xq "${connection[@]}" -c 'CREATE DATABASE plain'
-data_set plain fill --kind plain --freeze --expect "$frozen/plain.json"
-"$bin/pg_dump" "${connection[@]}" plain | gzip -9n >"$frozen/plain.sql.gz"
-stop_cluster "$folder"
-
-start_cluster "$folder" "${settings[@]}"
-data_set plain check --expect "$frozen/plain.json"
-"$bin/psql" -Xq "${connection[@]}" -c 'CREATE DATABASE shop' -c 'CREATE DATABASE shard' -c 'CREATE EXTENSION queen'
 data_set postgres surface >"$frozen/surface.json"
 data_set shop fill --freeze --expect "$frozen/expect.json"
 "$bin/pg_dump" "${connection[@]}" shop | gzip -9n >"$frozen/dump.sql.gz"
 data_set shop check --expect "$frozen/expect.json"
-data_set shard fill --kind shard --freeze --expect "$frozen/shard.json"
-"$bin/pg_dump" "${connection[@]}" shard | gzip -9n >"$frozen/shard.sql.gz"
 
 # tests/http/released_buffers.rs expects these pushes.
 url=$(QUEEN_TENANCY_HEADER=1 QUEEN_KV_TRUSTED_PROXY=1 start_sidecar "$folder" 6432 postgres 0)

@@ -47,8 +47,8 @@ def running_jobs_are_completed(db, jobs):
 
 
 def a_worker_still_owns_max_deliveries(db, _):
-    expect("parallel", db.one("""SELECT queen.declare_jobs('jobs.work', 'workers', '{"attempts": 9}') ->> 'mode'"""))
-    expect(27, db.one("SELECT options -> 'maxDeliveries' FROM queen.queues WHERE queue = 'jobs.work'"))
+    expect("parallel", db.one("""SELECT queen.declare_jobs('jobs.work', 'workers', '{"attempts": 30}') ->> 'mode'"""))
+    expect(37, db.one("SELECT options -> 'maxDeliveries' FROM queen.queues WHERE queue = 'jobs.work'"))
 
 
 def the_rate_limit_holds(db, _):

@@ -1,7 +1,8 @@
-//! What users have stored with a release, and the programs that they have written for it, work with today's build.
-//! `tests/releases/` has the frozen files of each release, so no old build is needed.
+//! What users have stored with any release, and the programs that follow the manual of the last one, work with today's
+//! build. `tests/releases/` has the frozen files, so no old build is needed.
 
 mod backups;
+mod differences;
 #[path = "../docs/examples.rs"]
 mod examples;
 mod http;
@@ -9,14 +10,16 @@ mod http;
 mod markdown;
 mod mismatch;
 mod owners;
+mod plain;
 mod postgres;
 mod programs;
 mod services;
+mod shards;
 mod single_grants;
 mod stored;
 mod update;
 
-use queen_tests::releases::{frozen, older as releases};
+use queen_tests::releases::{frozen, last as last_release, older as releases};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
 use std::path::Path;
 use std::process::{Command, Output};
@@ -47,11 +50,15 @@ fn create_roles_of_data_set() {
     });
 }
 
-/// Loads the dump with psql, and returns the errors.
+/// Loads the release's main dump with psql, and returns the errors.
 fn load_frozen_dump(release: &str, database: &str) -> Vec<String> {
     create_roles_of_data_set();
+    load_dump(&frozen(release, "dump.sql.gz"), database)
+}
+
+fn load_dump(archive: &Path, database: &str) -> Vec<String> {
     let cluster = shared_cluster();
-    let dump = Command::new("gzip").arg("-dc").arg(frozen(release, "dump.sql.gz")).output().expect("gzip");
+    let dump = Command::new("gzip").arg("-dc").arg(archive).output().expect("gzip");
     assert!(dump.status.success());
     let file = std::env::temp_dir().join(format!("queen-upgrade-{}-{database}", std::process::id()));
     // Only psql of August 2025 and later knows \restrict.

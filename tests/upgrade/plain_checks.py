@@ -99,6 +99,11 @@ def resetting_options_starts_no_retention(db: Database, _: Facts) -> None:
     db.rows("""SELECT queen.configure_json('over http', '{"leaseTime": 30}', 'replace')""")
 
 
+def a_later_call_of_use_defaults_changes_no_reset(db: Database, facts: Facts) -> None:
+    db.rows("SELECT queen.use_defaults()")
+    resetting_options_starts_no_retention(db, facts)
+
+
 def a_new_group_reads_the_whole_history(db: Database, _: Facts) -> None:
     expect([[0, 1, 2, 3, 4]] * 2, [payloads(db, queue, "new") for queue in ("audit", "over http")])
 
@@ -118,6 +123,7 @@ CHECKS = [
     unread_copies_arrive,
     flows_with_a_dead_member_run_their_last_job,
     resetting_options_starts_no_retention,
+    a_later_call_of_use_defaults_changes_no_reset,
     a_new_group_reads_the_whole_history,
     verify_finds_nothing,
 ]

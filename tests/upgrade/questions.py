@@ -26,7 +26,7 @@ def questions(facts):
         "messages": "SELECT to_jsonb(m) FROM queen.partitions p, queen.read(p.partition_id, 0, 1000) m ORDER BY p.queue, p.partition, m.offset",
         "messages by id": "SELECT to_jsonb(f.offset) FROM queen.partitions p, queen.read(p.partition_id, 0, 1000) m, "
         "queen.message(m.partition_id, m.transaction_id) f ORDER BY p.queue, p.partition, m.offset",
-        "dead letters": "SELECT to_jsonb(d) FROM queen.dlq_list(status => 'all', max_rows => 1000) d ORDER BY id",
+        "dead letters": "SELECT to_jsonb(d) FROM queen.dlq_list_v2(status => 'all', max_rows => 1000) d ORDER BY id",
         "dead letter depth": "SELECT to_jsonb(v) FROM queen.dlq_depth v ORDER BY queue, consumer_group",
         "dead letter stats": "SELECT to_jsonb(s) FROM queen.dlq_stats() s ORDER BY queue, consumer_group",
         "plans": "SELECT to_jsonb(v) FROM queen.replay_plans v ORDER BY planned_at",
@@ -58,7 +58,7 @@ def job_questions(jobs):
     return {
         "schedules": "SELECT to_jsonb(v) FROM queen.schedules v ORDER BY queue, name",
         "job states": f"SELECT jsonb_build_object(name, queen.job_state('jobs.work', id, 'workers')) FROM (VALUES {ids}) v(name, id)",
-        "failures": "SELECT to_jsonb(f) - 'last_hour' FROM queen.dlq_failures() f ORDER BY queue, fingerprint",
+        "failures": "SELECT to_jsonb(f) - 'last_hour' FROM queen.dlq_failures_v2() f ORDER BY queue, fingerprint",
         "records of plans": "SELECT to_jsonb(r) FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r ORDER BY p.planned_at",
     }
 
@@ -79,7 +79,7 @@ def answer(db, tenant, sql):
 
 
 def each_question(facts):
-    if "plain" in facts or "shard" in facts:
+    if "plain" in facts:
         for name in ("queues", "partitions", "groups", "positions", "messages", "dead letters", "events"):
             yield name, None, questions(facts)[name]
         yield "flows", None, "SELECT to_jsonb(v) FROM queen.flows v ORDER BY name"

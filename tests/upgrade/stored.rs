@@ -1,7 +1,9 @@
 //! The frozen database of each release arrives whole.
 
-use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, check, frozen, load_frozen_dump, releases, restored, try_check};
+use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, check, frozen, last_release, load_frozen_dump};
+use crate::{releases, restored, try_check};
 use queen_tests::shared_cluster;
+use std::path::Path;
 
 fn update_check_restore_and_check(release: &str, database: &str) {
     let cluster = shared_cluster();
@@ -12,10 +14,6 @@ fn update_check_restore_and_check(release: &str, database: &str) {
     cluster.pg_restore(&cluster.pg_dump(database, &[]), &copy, &[]);
     let expect = frozen(release, "expect.json");
     for (database, options) in [(database, &[][..]), (&copy, &["--only-dumped"])] {
-        assert_eq!(
-            cluster.psql(database, "SELECT queen.compatibility()"),
-            if release == "0.0.1" { release } else { "" }
-        );
         let update = "SELECT updated_from, version FROM queen.version_history WHERE updated_from IS NOT NULL";
         assert_eq!(cluster.psql(database, update), format!("{release}|{CURRENT}"));
         check("check", database, &[&["--expect", expect.to_str().expect("a path")], options].concat());
@@ -91,7 +89,7 @@ fn a_dump_of_each_later_release_needs_only_a_plain_restore() {
 
 #[test]
 fn the_newest_dump_has_something_in_every_table_column_and_option() {
-    let newest = releases().pop().expect("a release");
+    let newest = last_release();
     let (database, expect) = (restored(newest), frozen(newest, "expect.json"));
     let arguments = ["--expect", expect.to_str().expect("a path")];
     check("gaps", &database, &arguments);
@@ -104,16 +102,19 @@ fn the_newest_dump_has_something_in_every_table_column_and_option() {
 /// The next release freezes this data set. Without this test, a gap would show only then.
 #[test]
 fn the_data_set_has_something_in_every_table_column_and_option() {
-    // The data set goes through all defaults.
-    let database = shared_cluster().database_with_defaults(queen_tests::defaults::ORIGINAL);
+    let database = shared_cluster().fresh_database_blocking();
     crate::create_roles_of_data_set();
-    check("fill", &database, &["--expect", "/dev/null"]);
+    let expect = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("expect-{}.json", std::process::id()));
+    let arguments = ["--expect", expect.to_str().expect("a path")];
+    check("fill", &database, &[&arguments[..], &["--freeze"]].concat());
+    check("check", &database, &arguments);
+    std::fs::remove_file(&expect).expect("the file");
 }
 
 /// No function shows every column, so this compares the rows themselves. An update that converts rows lists their table.
 #[test]
 fn the_update_changes_no_stored_value_of_the_newest_release() {
-    let (cluster, database) = (shared_cluster(), restored(releases().pop().expect("a release")));
+    let (cluster, database) = (shared_cluster(), restored(last_release()));
     let tables = cluster.psql(
         &database,
         "SELECT c.relname, (SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute

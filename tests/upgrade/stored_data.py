@@ -4,19 +4,16 @@ import json
 import sys
 import time
 
-import psycopg
-from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
+from database import ONCE, OTHER_TENANT, Database
 from gaps import REASONS, report_gaps
 from psycopg.types.json import Jsonb
 from questions import answer, each_question
 from stored_blocks import fill_blocks
-from stored_defaults import fill_defaults
 from stored_grants import fill_grants
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_kept_flow, fill_outcomes
-from stored_plain import fill_plain
-from stored_shard import fill_shard
+from stored_presets import fill_presets
 from undumped import fill_undumped, record_undumped
 
 
@@ -100,14 +97,6 @@ def fill_messages(db, facts):
     db.push("up.orders", "ada", "ada-0", "of another tenant")
     db.push("up.orders", "ada", "ada-1", "of another tenant")
     db.bury("up.orders", "billing", "ada", "foreign failure")
-    # 0.1.0 refuses this runbook. The queue has its own tenant, so that a refusal fails only one check.
-    db.rows(f"SET queen.tenant = '{THIRD_TENANT}'")
-    try:
-        db.configure("up.wiki", runbook="wiki/orders")
-        db.push("up.wiki", "p", "stored", 1)
-        facts["text_runbook"] = True
-    except psycopg.Error as error:
-        assert error.sqlstate == "QN006", error
     db.rows("RESET queen.tenant")
 
 
@@ -176,27 +165,26 @@ def fill_dead_letters(db, facts):
     db.rows("RESET SESSION AUTHORIZATION")
 
 
-def fill_newer_features(db, facts):
-    if db.has("cancel_timer"):
-        db.configure("up.timers")
-        db.configure("up.secret-timers", encryptionEnabled=True)
-        for queue, key in [("up.timers", "remind"), ("up.timers", "cancel"), ("up.secret-timers", "sealed")]:
-            db.rows(
-                "SELECT queen.push(%s, %s, 'p', delay => '80 days', timer_key => %s)", queue, Jsonb({"key": key}), key
-            )
-        facts["timers"] = True
-    if "parallel" in db.one("SELECT options FROM queen.queues WHERE queue = 'up.orders'"):
-        db.configure("up.jobs", parallel="default", concurrency=20)
-        for n in range(10):
-            db.push("up.jobs", "Default", f"job-{n}", n)
-        got = [db.pop("up.jobs", "workers", batch) for batch in (2, 1, 1, 1, 1)]
-        facts["leases"].append(lease_of("up.jobs", "workers", "ack_lease", got[0]))
-        db.complete(got[1])
-        db.rows("SELECT queen.nack(%s, 'job-3', 'later', delay => '6 days')", got[2][0]["lease_id"])
-        db.nack(got[3][0], "broken", "dlq")
-        db.nack(got[4][0], "once more")
-        db.rows("BEGIN; SELECT * FROM queen.pop('up.jobs', 'workers', 2); ROLLBACK")
-        facts["parallel"] = [f"job-{n}" for n in range(5, 10)]
+def fill_timers(db, facts):
+    db.configure("up.timers")
+    db.configure("up.secret-timers", encryptionEnabled=True)
+    for queue, key in [("up.timers", "remind"), ("up.timers", "cancel"), ("up.secret-timers", "sealed")]:
+        db.rows("SELECT queen.push(%s, %s, 'p', delay => '80 days', timer_key => %s)", queue, Jsonb({"key": key}), key)
+    facts["timers"] = True
+
+
+def fill_parallel_queue(db, facts):
+    db.configure("up.jobs", parallel="default", concurrency=20)
+    for n in range(10):
+        db.push("up.jobs", "Default", f"job-{n}", n)
+    got = [db.pop("up.jobs", "workers", batch) for batch in (2, 1, 1, 1, 1)]
+    facts["leases"].append(lease_of("up.jobs", "workers", "ack_lease", got[0]))
+    db.complete(got[1])
+    db.rows("SELECT queen.nack(%s, 'job-3', 'later', delay => '6 days')", got[2][0]["lease_id"])
+    db.nack(got[3][0], "broken", "dlq")
+    db.nack(got[4][0], "once more")
+    db.rows("BEGIN; SELECT * FROM queen.pop('up.jobs', 'workers', 2); ROLLBACK")
+    facts["parallel"] = [f"job-{n}" for n in range(5, 10)]
 
 
 def fill_user_objects(db):
@@ -214,9 +202,8 @@ def fill_user_objects(db):
         GRANT USAGE ON SCHEMA queen TO upg_app;
         GRANT SELECT ON queen.queues TO upg_app;
         GRANT EXECUTE ON FUNCTION queen.push, queen.pop, queen.current_tenant TO upg_app;
+        GRANT EXECUTE ON FUNCTION queen.depth TO upg_app;  -- The view queen.queues calls it with the reader's rights.
         REVOKE EXECUTE ON FUNCTION queen.dlq_purge FROM queen_sidecar""")
-    if db.has("depth"):  # The view queen.queues calls it with the reader's rights.
-        db.rows("GRANT EXECUTE ON FUNCTION queen.depth TO upg_app")
 
 
 def freeze(db):
@@ -245,34 +232,14 @@ def freeze(db):
         UPDATE queen.replay_plan SET approved_digest = digest WHERE approved_digest IS NOT NULL""")
 
 
-def fill_shop(db, facts):
-    for role in ("upg_app", "upg_operator"):
-        if not db.one("SELECT to_regrole(%s)", role):
-            db.rows(f"CREATE ROLE {role}")
-    db.rows("GRANT queen_operator TO upg_operator")
-    facts.update(leases=[], plans={}, gaps=REASONS)
-    if db.has("pop_jobs"):
-        # First, because they run housekeeping.
-        fill_kept_flow(db, facts)
-        fill_starts(db, facts)
-    if db.has("has_privilege"):
-        fill_grants(db, facts)
-    fill_messages(db, facts)
-    fill_dead_letters(db, facts)
-    fill_newer_features(db, facts)
-    fill_jobs(db, facts)
-    if db.has("open_flow"):
-        fill_outcomes(db, facts)
-        fill_undumped(db, facts)
-    if db.has("unblock_keys"):
-        fill_blocks(db, facts)
-    fill_user_objects(db)
-    if db.has("use_defaults"):
-        # Last, because the other queues have the original defaults.
-        fill_defaults(db, facts)
-    if db.has("fail_jobs"):
-        # Housekeeping would write this row only after 30 days.
-        db.rows("INSERT INTO queen.mark_horizon VALUES (queen.current_tenant(), '2020-01-01 00:00Z', '')")
+def keep_handled_messages(db: Database) -> None:
+    """Replaces the default retention, which would empty a dump that is restored more than a week later."""
+    queues = """SELECT tenant, name, o.key FROM queen.queue q, jsonb_each(q.options::jsonb) o
+                 WHERE q.options::jsonb -> 'retentionEnabled' = 'true'
+                   AND (o.key, o.value) IN (('completedRetentionSeconds', '604800'), ('retentionSeconds', '2592000'))"""
+    for row in db.rows(queues):
+        with db.as_tenant(row["tenant"]):
+            db.rows("SELECT queen.configure(%s, %s)", row["name"], Jsonb({row["key"]: 2_000_000_000}))
 
 
 def fill(options):
@@ -280,14 +247,33 @@ def fill(options):
     db.rows("CREATE EXTENSION IF NOT EXISTS queen")
     if db.one("SELECT count(*) FROM queen.queues"):
         sys.exit("fill needs a database without queues")
-    facts = {}
-    {"shop": fill_shop, "plain": fill_plain, "shard": fill_shard}[options.kind](db, facts)
+    for role in ("upg_app", "upg_operator"):
+        if not db.one("SELECT to_regrole(%s)", role):
+            db.rows(f"CREATE ROLE {role}")
+    db.rows("GRANT queen_operator TO upg_operator")
+    facts = {"leases": [], "plans": {}, "gaps": REASONS}
+    fill_presets(db, facts)
+    # These two come early, because they run housekeeping.
+    fill_kept_flow(db, facts)
+    fill_starts(db, facts)
+    fill_grants(db, facts)
+    fill_messages(db, facts)
+    fill_dead_letters(db, facts)
+    fill_timers(db, facts)
+    fill_parallel_queue(db, facts)
+    fill_jobs(db, facts)
+    fill_outcomes(db, facts)
+    fill_undumped(db, facts)
+    fill_blocks(db, facts)
+    fill_user_objects(db)
+    # Housekeeping would write this row only after 30 days.
+    db.rows("INSERT INTO queen.mark_horizon VALUES (queen.current_tenant(), '2020-01-01 00:00Z', '')")
     if options.freeze:
+        keep_handled_messages(db)
         freeze(db)
-    if "undumped" in facts:
-        record_undumped(db, facts)
+    record_undumped(db, facts)
     facts["answers"] = {name: answer(db, tenant, sql) for name, tenant, sql in each_question(facts)}
     with open(options.expect, "w") as file:
         json.dump(facts, file, separators=(",", ":"), sort_keys=True)
     print(f"{sum(map(len, facts['answers'].values()))} rows recorded")
-    return report_gaps(db, REASONS) if "gaps" in facts else 0
+    return report_gaps(db, REASONS)

@@ -19,8 +19,7 @@ def fill_grants(db: Database, facts: dict[str, Any]) -> None:
     with db.as_tenant(TENANT):
         db.rows("SELECT queen.grant('push, consume', 'team.own*', 'queen_service', 'billing')")
         db.rows("SELECT queen.grant('declare', 'team.own', 'upg_app')")
-        if db.has("backlog"):
-            db.rows("SELECT queen.grant('manage', 'team.own', 'queen_service', 'billing')")
+        db.rows("SELECT queen.grant('manage', 'team.own', 'queen_service', 'billing')")
         poll_as_service(db)
         for name in ("own", "other"):
             db.configure(f"team.{name}", namespace="team")

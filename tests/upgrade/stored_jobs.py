@@ -137,7 +137,7 @@ def fill_replays(db, facts):
         db.rows("SELECT queen.push_batch_json(%s)", json.dumps([item]))
         db.bury("jobs.pay", "g", f"p{n}", "declined")
         letters.append(str(db.one("SELECT id FROM queen.dlq('jobs.pay') WHERE partition = %s", f"p{n}")))
-    db.rows("SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'Ada is on it') FROM queen.dlq_failures()")
+    db.rows("SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'Ada is on it') FROM queen.dlq_failures_v2()")
 
     def plan(letter, more):
         return db.one(
@@ -164,11 +164,6 @@ def fill_replays(db, facts):
     db.rows(f"SET queen.encryption_keys = '{TEST_KEY}'")
 
 
-def has_overlap(db):
-    """benches/upgrade.py also fills the last release."""
-    return db.one("SELECT extversion <> '0.2.0' FROM pg_extension WHERE extname = 'queen'")
-
-
 def fill_hole(db):
     """Lets a push fail after a later one has committed. The commit of the first waits to empty a temporary table."""
     db.push("jobs.hole", "Default", "before", 1)
@@ -189,13 +184,11 @@ def fill_hole(db):
 
 def fill_jobs(db, facts):
     with db.as_tenant(JOBS_TENANT):
-        unknown = () if has_overlap(db) else ("overlappingPushes", "requireDiscardApproval")
-        db.configure("jobs.options", **{k: v for k, v in OPTIONS.items() if k not in unknown})
+        db.configure("jobs.options", **OPTIONS)
         fill_schedules(db)
         fill_work(db, facts)
         db.rows("SELECT queen.maintain()")
         fill_replays(db, facts)
         fill_timers(db)
-        if has_overlap(db):
-            fill_hole(db)
+        fill_hole(db)
         db.rows("SELECT queen.record_counts()")

@@ -80,58 +80,31 @@ def surface(options):
 
 
 def changes(old, new):
-    """Yields (is a break, text) for one function, type, view, role, setting or queue option."""
-    for key in ("returns", "type", "context"):
+    """Yields what has changed in one function, type, view, role, setting or queue option."""
+    for key in ("returns", "type", "context", "default"):
         if old.get(key) != new.get(key):
-            yield True, f"{key} is {new.get(key)} instead of {old.get(key)}"
-    if old.get("default") != new.get("default"):
-        yield False, f"the default is {new['default']} instead of {old['default']}"
+            yield f"{key} is {new.get(key)} instead of {old.get(key)}"
     for role in sorted(set(old.get("roles", [])) - set(new.get("roles", []))):
-        yield True, f"{role} has lost the right to it"
+        yield f"{role} has lost the right to it"
     for key in ("arguments", "columns"):
         before, now = old.get(key, []), new.get(key, [])
         for n, was in enumerate(before):
             it = now[n] if n < len(now) else {}
             if (it.get("name"), it.get("type")) != (was["name"], was["type"]):
-                yield True, f"{key[:-1]} {n + 1}, {was['name']} {was['type']}, is gone or has moved"
+                yield f"{key[:-1]} {n + 1}, {was['name']} {was['type']}, is gone or has moved"
             elif was.get("default") is not None and it["default"] != was["default"]:
-                yield (
-                    it["default"] is None,
-                    f"the default of {was['name']} is {it['default']} instead of {was['default']}",
-                )
+                yield f"the default of {was['name']} is {it['default']} instead of {was['default']}"
         for added in now[len(before) :] if key == "arguments" else []:
             if added["default"] is None:
-                yield True, f"the new argument {added['name']} has no default"
+                yield f"the new argument {added['name']} has no default"
 
 
 def compat(options):
     with open(options.surface) as file:
         recorded = json.load(file)
     found = read_surface(Database(options.dsn))
-    breaks = 0
     for kind, objects in recorded.items():
         for name, old in objects.items():
-            for is_break, text in changes(old, found[kind][name]) if name in found[kind] else [(True, "is gone")]:
-                is_break = (is_break or options.strict) and name not in options.allow
-                breaks += is_break
-                print(f"{'BREAK' if is_break else 'note '} {kind}: {name}: {text}")
-    print(f"{breaks} breaks in {sum(map(len, recorded.values()))} recorded objects")
-    return int(breaks > 0)
-
-
-def frozen(options):
-    """A new column breaks `INSERT … SELECT *`, users' functions that return the type, and dumps of their tables."""
-    with open(options.surface) as file:
-        recorded = json.load(file)
-    found = read_surface(Database(options.dsn))
-    returned = {function["returns"].rpartition("queen.")[2] for function in recorded["functions"].values()}
-    objects = [(kind, name) for kind in ("types", "functions") for name in recorded[kind]]
-    objects += [("views", name) for name in recorded["views"] if name in returned]
-    changed = 0
-    for kind, name in objects:
-        old, new = recorded[kind][name], found[kind].get(name, {})
-        if any(old.get(key) != new.get(key) for key in ("columns", "returns")):
-            changed += 1
-            print(f"BREAK {kind}: {name} has other columns; put new facts into JSON, a view or a new function")
-    print(f"{changed} of {len(objects)} types and results have changed")
-    return int(changed > 0)
+            for text in changes(old, found[kind][name]) if name in found[kind] else ["is gone"]:
+                print(f"{kind}: {name}: {text}")
+    return 0

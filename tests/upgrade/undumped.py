@@ -25,11 +25,10 @@ def fill_undumped(db, facts):
         db.configure("limited", rateLimit=1, ratePeriodSeconds=3600)
         resting = str(db.push("limited", "Default", "resting", 1)["message_id"])
         db.push("limited", "Default", "over the limit", 2)
-        if db.has("refuse_job"):
-            db.push("unknown", "Default", "fax", 1)
-            lease = db.pop("unknown", "g")[0]["lease_id"]
-            db.rows("SELECT queen.refuse_job(%s, 'fax', 'old', 'fax', '1 day')", lease)
-            db.rows("SELECT queen.nack(%s, 'fax', 'no handler', status => 'release', delay => '6 days')", lease)
+        db.push("unknown", "Default", "fax", 1)
+        lease = db.pop("unknown", "g")[0]["lease_id"]
+        db.rows("SELECT queen.refuse_job(%s, 'fax', 'old', 'fax', '1 day')", lease)
+        db.rows("SELECT queen.nack(%s, 'fax', 'no handler', status => 'release', delay => '6 days')", lease)
         db.rows("SELECT queen.nack(%s, 'resting', 'later', delay => '6 days')", db.pop("limited", "g")[0]["lease_id"])
 
         for _ in range(2):

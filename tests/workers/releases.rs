@@ -1,10 +1,10 @@
-//! Runs a few cases with the programs that a release has frozen, built with that release's libraries and with today's.
+//! Runs a few cases with the programs that the last release has frozen, built with that release's libraries and with today's.
 
 use crate::{LANGUAGES, Language};
 use libtest_mimic::Trial;
 use queen_tests::libraries::{CURRENT, Program};
-use queen_tests::releases::{frozen, with_programs_to_run};
-use queen_tests::{SUPERUSER, defaults, shared_cluster};
+use queen_tests::releases::{frozen, last as last_release};
+use queen_tests::{SUPERUSER, shared_cluster};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use std::sync::{LazyLock, Mutex};
 
 pub const PREFIX: &str = "releases::";
 
-/// These cases must not pin their defaults, or use a setting that the programs of 0.5.0 lack.
+/// These cases must not use a setting that the frozen programs lack.
 const CASES: &[&str] = &[
     "subscribers::a_failed_batch_costs_only_the_event_that_fails",
     "subscribers::an_outage_does_not_split_a_backlog_of_batches",
@@ -25,9 +25,6 @@ const CASES: &[&str] = &[
 
 /// Each child repeats the imports, so only cases with few calls run with processes.
 const CASES_WITH_PROCESSES: &[&str] = &[CASES[2], CASES[4]];
-
-const RELEASES_WITHOUT_PROGRAMS: &[&str] = &["0.0.1", "0.1.0", "0.2.0", "0.3.0", "0.4.0"];
-const RELEASE_WITHOUT_PROCESSES: &str = "0.5.0";
 
 /// Each runs the program in its argument, so that one build serves both programs of a language.
 const MAIN_FILES: [(&str, &str); 3] = [
@@ -42,22 +39,14 @@ const MAIN_FILES: [(&str, &str); 3] = [
 ];
 
 static BUILDS: LazyLock<Vec<Build>> = LazyLock::new(|| {
-    let mut builds = Vec::new();
-    for release in with_programs_to_run().into_iter().filter(|release| !RELEASES_WITHOUT_PROGRAMS.contains(release)) {
-        for library in [release, CURRENT] {
-            builds.extend(LANGUAGES.iter().map(|&language| Build::new(language, release, library)));
-            if release != RELEASE_WITHOUT_PROCESSES {
-                builds.push(Build::new(crate::processes::PYTHON, release, library));
-            }
-        }
-    }
-    builds
+    let languages = || LANGUAGES.iter().copied().chain([crate::processes::PYTHON]);
+    let with_library = |library| languages().map(move |language| Build::new(language, library));
+    [last_release(), CURRENT].into_iter().flat_map(with_library).collect()
 });
 
-/// A release's programs in one language, with one library. The first case that needs them builds them.
+/// The frozen programs in one language, with one library. The first case that needs them builds them.
 pub struct Build {
     language: Language,
-    release: &'static str,
     library: &'static str,
     cases: &'static [&'static str],
     folder: PathBuf,
@@ -65,13 +54,13 @@ pub struct Build {
 }
 
 impl Build {
-    fn new(language: Language, release: &'static str, library: &'static str) -> Self {
+    fn new(language: Language, library: &'static str) -> Self {
         let (kind, main_file, cases) = if language.has_processes {
             ("processes", "with_processes.py", CASES_WITH_PROCESSES)
         } else {
             (language.name, language.main_file, CASES)
         };
-        let name = format!("{release}_{kind}_with_{}_library", if library == CURRENT { "our" } else { "its" });
+        let name = format!("{kind}_with_{}_library", if library == CURRENT { "our" } else { "its" });
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
         let path = |file: &str| -> &'static str { folder.join(file).display().to_string().leak() };
         let argument = |program| if language.name == "python" { path(&format!("{program}.py")) } else { program };
@@ -85,7 +74,7 @@ impl Build {
             has_processes: false,
             ..language
         };
-        Self { language, release, library, cases, folder, program: Mutex::default() }
+        Self { language, library, cases, folder, program: Mutex::default() }
     }
 
     pub fn of_trial(name: &str) -> Option<&'static Self> {
@@ -95,7 +84,6 @@ impl Build {
     pub fn run(&self, case: impl FnOnce()) {
         self.program.lock().expect("the build has failed in another case").get_or_insert_with(|| self.build());
         case();
-        assert_eq!(defaults::current(), defaults::of_run(), "old programs must meet the newest defaults");
         self.assert_library_was_used();
     }
 
@@ -103,7 +91,7 @@ impl Build {
         // A killed test with the same process id may have left it.
         _ = fs::remove_dir_all(&self.folder);
         fs::create_dir_all(&self.folder).unwrap();
-        let archive = frozen(self.release, "worker-programs.tar.gz");
+        let archive = frozen(last_release(), "worker-programs.tar.gz");
         let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(&self.folder).status().unwrap();
         assert!(status.success(), "cannot unpack {archive:?}, which tests/upgrade/freeze-libraries.sh writes");
         for (file, text) in MAIN_FILES {

@@ -1,26 +1,23 @@
-//! A rollout and its rollback, with subscribers of a release beside today's. The new code adds a type, raises the rate, and
+//! A rollout and its rollback, with subscribers of the last release beside today's. The new code adds a type, raises the rate, and
 //! gives up the order.
 
 use crate::{TESTS, url};
 use libtest_mimic::Trial;
 use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::session::Session;
-use queen_tests::{SUPERUSER, defaults, shared_cluster};
+use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Instant;
 
 pub fn trials() -> impl Iterator<Item = Trial> {
-    // `subscriber.py` is written for the library of 0.4.0.
-    let releases = crate::releases().into_iter().filter(|release| !["0.2.0", "0.3.0"].contains(release));
-    let cases = releases.flat_map(|release| {
-        [
-            (format!("from_{release}_to_our_library"), release, CURRENT, "TERM"),
-            (format!("from_our_library_to_{release}"), CURRENT, release, "TERM"),
-            (format!("with_a_killed_canary_beside_{release}"), release, CURRENT, "KILL"),
-        ]
-    });
-    cases.map(|(name, old, new, signal)| {
+    let release = crate::last_release();
+    let cases = [
+        ("from_the_last_release_to_our_library", release, CURRENT, "TERM"),
+        ("from_our_library_to_the_last_release", CURRENT, release, "TERM"),
+        ("with_a_killed_canary_beside_the_last_release", release, CURRENT, "KILL"),
+    ];
+    cases.into_iter().map(|(name, old, new, signal)| {
         Trial::test(format!("rollout::{name}_the_group_follows_and_no_event_is_ignored"), move || {
             let source = Path::new(TESTS).join("libraries/rollout/subscriber.py");
             let [old, new] = [old, new].map(|release| Program::build(&source, release));
@@ -86,7 +83,7 @@ impl Shop {
 }
 
 async fn roll_out_and_back(old: &Program, new: &Program, canary_signal: &str) {
-    let database = shared_cluster().database_with_defaults(defaults::of_run());
+    let database = shared_cluster().fresh_database_blocking();
     let shop = Shop { db: Session::open(shared_cluster(), &database).await, database };
     let db = &shop.db;
     db.run(

@@ -50,10 +50,10 @@ def answer_of(status, document, scene):
     return Answer(status, keys, empty, str(document.get("error", "")) if isinstance(document, dict) else "")
 
 
-def play(server, operations, requests):
+def play(server, requests):
     """Returns the answer to each request."""
     shared = Scene(server, 0)
-    shared.fill_all_lists(operations)
+    shared.fill_all_lists()
     answers = {}
     for number, request in enumerate(sorted(requests, key=lambda r: (phase(r.operation), r)), 1):
         scene = shared if is_read(request.operation) else scene_for(server, request.operation, number)

@@ -24,9 +24,9 @@ RECORDING = "http.jsonl.gz"
 LIST = "differences/http.txt"
 
 
-def run(options, operations, requests):
+def run(options, requests):
     with running(options.program, options.psql, options.database) as server:
-        return play(server, operations, requests)
+        return play(server, requests)
 
 
 def accepted(answers):
@@ -46,11 +46,11 @@ def record(options):
         document = server.send("GET", "/openapi.json")[1]
     operations = sorted(f"{method.upper()} {path}" for path, item in document["paths"].items() for method in item)
     shapes = from_tests(options.requests, operations)
-    of_tests = accepted(run(options, operations, shapes))
+    of_tests = accepted(run(options, shapes))
     varied = {request for operation in operations for request in variants(document, operation, of_tests)}
-    first = accepted(run(options, operations, varied | set(of_tests)))
+    first = accepted(run(options, varied | set(of_tests)))
     # A replay sends only the accepted requests, so this run does the same.
-    second = run(options, operations, first)
+    second = run(options, first)
     stable = {
         request: Answer(answer.status, answer.keys & second[request].keys)
         for request, answer in first.items()
@@ -66,14 +66,12 @@ def record(options):
         f" {len(first) - len(stable)} were left out because their status varied."
     )
     if lines := unanswered(operations, stable):
-        advice = f"Give each a scene in scenes.py, remove the file and record again; or give a reason in {LIST}."
+        advice = "Give each a scene in scenes.py, remove the file and record again."
         return "\n".join([*lines, advice])
 
 
 def listed_differences(file):
     text = file.read_text() if file.exists() else ""
-    if not all(paragraph.startswith("# ") for paragraph in text.split("\n\n") if paragraph):
-        raise SystemExit(f"{file}: each paragraph begins with its reason")
     return {line for line in text.split("\n") if line and not line.startswith("# ")}
 
 
@@ -81,12 +79,14 @@ def replay(options):
     listed = listed_differences(options.folder / LIST)
     operations, *rows = map(json.loads, gzip.decompress((options.folder / RECORDING).read_bytes()).splitlines())
     recorded = {Request(*request): Answer(status, frozenset(keys)) for *request, status, keys in rows}
-    found = differences(recorded, run(options, operations, recorded))
+    found = differences(recorded, run(options, recorded))
     found.update(dict.fromkeys(unanswered(operations, recorded), ""))
     print(f"{options.folder.name}: {len(recorded)} requests for {len(operations)} operations, {len(found)} differences")
     report = []
     if new := sorted(found.keys() - listed):
-        report.append(f"Mend these {len(new)} differences, or give each paragraph a reason in {options.folder / LIST}:")
+        report.append(
+            f"Mend these {len(new)} differences, or name the upgrade step of each paragraph in {options.folder / LIST}:"
+        )
         for error in sorted({found[line] for line in new}):
             report += ["", f"# ({error or 'no error'})", *(line for line in new if found[line] == error)]
     if gone := sorted(listed - found.keys()):

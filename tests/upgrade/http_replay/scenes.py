@@ -117,17 +117,13 @@ class Scene:
     def end_canary(self):
         self.sql("UPDATE queen.replay_plan SET state = 'canary_done' WHERE state = 'running'")
 
-    def fill_all_lists(self, operations):
-        """Uses only the operations of the recorded release."""
+    def fill_all_lists(self):
         Scene(self.server, "lagging").backlog()
         # This lag lies between the thresholds that requests name and the default of an hour.
         self.sql("UPDATE queen.segment SET created_at = created_at - interval '20 minutes'")
         self.configure()
         self.known_dead_letter()
-        if f"GET {API}/dlq/plans/{{id}}/repair" in operations:
-            self.repair_plan()
-        else:
-            self.plan()
+        self.repair_plan()
         self.known_dead_letter()
         self.trace()
         note = {"queue": "<queue>", "group": "<group>", "fingerprint": "<fingerprint>", "note": "n"}
@@ -136,12 +132,10 @@ class Scene:
         self.pop("autoAck=true")
         self.values["leaseId"] = self.pop()["leaseId"]
         self.timer()
-        if f"GET {API}/jobs" in operations:
-            self.schedule()
-            self.delayed_job()
-            self.sql("""SELECT queen.report_worker('w', '<group>', '{<queue>}', '{"leases": ["<leaseId>"]}')""")
-        if f"GET {API}/flows/{{flowId}}" in operations:
-            self.flow()
+        self.schedule()
+        self.delayed_job()
+        self.sql("""SELECT queen.report_worker('w', '<group>', '{<queue>}', '{"leases": ["<leaseId>"]}')""")
+        self.flow()
 
 
 # The first pattern that an operation matches gives the steps of its scene.
