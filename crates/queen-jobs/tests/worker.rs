@@ -267,6 +267,7 @@ async fn panics_outside_of_the_handlers_future_are_failures() {
     let h = Harness::start(Worker::new().handle(handler));
     for (n, (name, text)) in [("Ada", "no future"), ("Bob", "no text")].into_iter().enumerate() {
         enqueue(&h.backend, &Greet { name: name.into() }).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(7200)).await;
         h.wait_for(text, || h.backend.dead_letters("greetings").len() > n).await;
         let (job, reason) = &h.backend.dead_letters("greetings")[n];
         assert_eq!(job.attempt, 13);
