@@ -36,7 +36,8 @@ async fn an_attempt_that_is_retried_reports_its_job_and_the_causes_of_its_error(
     enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
     let handler = move |_: Task| async move { Err(JobError::retry_after(HOUR, error())) };
     let worker = Running::start(Worker::new().handle(handler), db.pool.clone());
-    let retrying = r#"json_to_recordset(queen.list_jobs('{"state": "retrying"}') -> 'jobs') j ("jobType" text, error text, traceback text)"#;
+    let retrying = r#"json_to_recordset(queen.list_jobs('{"state": "retrying"}') -> 'jobs')
+                      j ("jobType" text, error text, traceback text)"#;
     db.session.wait_for(&format!("SELECT count(*) = 1 FROM {retrying}")).await;
     worker.stop().await;
     let failure =
