@@ -4,7 +4,6 @@ use crate::Language;
 use crate::ledger::{Form, Ledger};
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, with};
-use queen_tests::defaults;
 use serde_json::json;
 use std::time::Duration;
 
@@ -81,14 +80,13 @@ pub async fn the_recommended_defaults_block_keys_unless_the_subscriber_declines(
     assert_eq!(scene.calls("done"), ["b2", "a2"]);
 }
 
-pub async fn with_older_defaults_keys_block_from_the_first_subscriber_that_asks(language: Language) {
-    defaults::pin_original("blockOnDeadLetter of a group that an ordered subscriber creates");
+pub async fn after_a_decline_keys_block_from_the_first_subscriber_that_asks(language: Language) {
     let scene = Scene::new(language).await;
-    for (key, settings) in [("1", json!({})), ("2", json!({"block_on_dead_letter": true})), ("3", json!({}))] {
+    for (key, blocks) in [("1", Some(false)), ("2", None), ("3", Some(true)), ("4", None)] {
         scene.publish(key, &format!("a{key}.bad:fail a{key}")).await;
-        scene.subscribe_until_empty(settings).await;
-        assert_eq!(scene.handled(), "a1");
+        scene.subscribe_until_empty(blocks.map_or(json!({}), |blocks| json!({"block_on_dead_letter": blocks}))).await;
     }
+    assert_eq!(scene.handled(), "a1 a2");
 }
 
 pub async fn a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident(language: Language) {
@@ -145,13 +143,10 @@ pub async fn a_worker_that_ends_says_what_it_leaves_behind(language: Language) {
         check_that_a_service_counts_scheduled_messages_if_it_may(&scene).await;
     }
 
-    let storage = scene.storage().await;
-    storage.run("BEGIN; LOCK queen.trimmed").await;
-    if !matches!(language.route, crate::router::Route::Router) {
-        let log = scene.subscribe_until_empty(json!({})).await;
-        assert!(log.contains("cannot count the messages that the worker leaves behind"), "{log}");
-    }
-    storage.run("ROLLBACK").await;
+    scene.session.run("BEGIN; LOCK queen.trimmed").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(log.contains("cannot count the messages that the worker leaves behind"), "{log}");
+    scene.session.run("ROLLBACK").await;
 }
 
 /// The queue has three scheduled messages. Counting them needs both `manage` and `push`.
@@ -182,19 +177,12 @@ async fn check_that_a_service_counts_scheduled_messages_if_it_may(scene: &Scene<
     expect_advice("worker_consumer").await;
 }
 
-pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {
+pub async fn a_login_that_may_not_count_blocked_keys_causes_no_warning(language: Language) {
     let scene = Scene::new(language).await;
-    scene.session.run("ALTER FUNCTION queen.count_blocked_keys RENAME TO hidden").await;
+    scene.session.run("REVOKE ALL ON FUNCTION queen.count_blocked_keys FROM queen_service").await;
     scene.publish("one", "a1").await;
     let log = scene.subscribe_until_empty(json!({})).await;
     assert!(scene.handled() == "a1" && !log.contains("count_blocked_keys"), "{log}");
-    // queen 0.4 refuses these names, even with null.
-    scene.session.run(&format!("ALTER DATABASE {} SET log_statement = 'all'", scene.database)).await;
-    let from = scene.cluster.log().len();
-    scene.subscribe_until_empty(json!({})).await;
-    let sent = &scene.cluster.log()[from..];
-    assert!(sent.contains("handlers") && !sent.contains("blockOnDeadLetter") && !sent.contains("rebuildOf"));
-    assert!(!sent.contains("refuseGap") && !sent.contains("\"start\""));
 }
 
 pub async fn an_event_that_commits_early_blocks_its_key(language: Language) {

@@ -3,7 +3,6 @@
 use crate::Language;
 use crate::process::{Worker, wait_for};
 use crate::scene::{QUEUE, Scene, job, task, with};
-use queen_tests::defaults;
 use serde_json::json;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
@@ -45,8 +44,8 @@ pub async fn the_job_of_a_killed_worker_runs_again_as_the_same_attempt(language:
 }
 
 pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: Language) {
-    defaults::pin_original("three times a worker's attempts");
     let scene = Scene::new(language).await;
+    scene.configure(json!({"maxDeliveries": 3})).await;
     scene.push([task("poison", &["crash"])]).await;
     let settings = json!({"attempts": 1, "lease": 1});
     let mut worker = scene.worker(settings.clone());
@@ -64,7 +63,6 @@ pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: 
     assert!((1..=3).contains(&scene.attempts("poison").len()));
 }
 
-/// Three deliveries are the lowest limit that a worker sets with any defaults.
 pub async fn a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots(language: Language) {
     let scene = Scene::new(language).await;
     scene.configure(json!({"maxDeliveries": 3})).await;
@@ -125,7 +123,6 @@ pub async fn a_job_that_was_lost_twice_holds_other_jobs_back_for_five_seconds(la
 
 /// With two attempts, the group has only nine deliveries, which doubling alone would use up at 320 seconds.
 pub async fn an_event_runs_alone_until_its_timeout_before_its_last_delivery(language: Language) {
-    defaults::pin("0.7", "an attempt that hangs fails after an hour");
     let scene = Scene::new(language).await;
     scene.publish("first", "a1:gate").await;
     scene.publish("second", "a2:gate").await;

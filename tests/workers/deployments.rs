@@ -1,10 +1,10 @@
 //! Old and new code side by side, with the recommended defaults and with options of their own.
 
 use crate::process::{Worker, wait_for};
-use crate::scene::{QUEUE, Scene, job, task, with};
+use crate::scene::{BRIEF_WAIT, QUEUE, Scene, job, task, with};
 use crate::{Language, random_faults};
-use queen_tests::defaults;
 use queen_tests::libraries::{CURRENT, Program};
+use queen_tests::releases::older;
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::path::Path;
@@ -19,7 +19,7 @@ const RATE: [u32; 2] = [1000, 2000];
 #[derive(Clone, Copy, PartialEq)]
 enum Settings {
     Options,
-    Database,
+    Defaults,
 }
 
 struct Deployment {
@@ -36,10 +36,6 @@ impl Deployment {
     async fn new(language: Language, old_library: &str, settings: Settings) -> Self {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workers/programs/deploy").join(language.main_file);
         let programs = [old_library, CURRENT].map(|release| Program::shared(&source, release));
-        if settings == Settings::Options {
-            // Otherwise jobs would wait even if the option had no effect.
-            defaults::pin_original("`unknownJobsWait`");
-        }
         let scene = Scene::new(language).await;
         // So a second run for one time would be stored.
         scene.session.run(r#"SELECT queen.configure('shop', '{"dedupWindowSeconds": 0}')"#).await;
@@ -51,7 +47,7 @@ impl Deployment {
     async fn start(&self, code: usize) -> Worker {
         let settings = match self.settings {
             Settings::Options => json!({"unknown_jobs_wait": 900, "grace": self.limits.0, "lease": 15}),
-            Settings::Database => json!({"grace": null, "lease": null, "concurrency": null}),
+            Settings::Defaults => json!({"grace": null, "lease": null, "concurrency": null}),
         };
         let settings = with(settings, json!({"code": code, "cron": CRON[code - 1], "rate": [RATE[code - 1], 1]}));
         let mut command = self.programs[code - 1].command();
@@ -80,13 +76,13 @@ impl Deployment {
 
     /// Stops a worker as an orchestrator does.
     async fn stop(&self, mut worker: Worker) {
-        let kill_after = if self.settings == Settings::Database { 30 } else { self.limits.1 };
+        let kill_after = if self.settings == Settings::Defaults { 30 } else { self.limits.1 };
         let begun = Instant::now();
         worker.signal(libc::SIGTERM);
         wait_for("the stop", async || worker.status().is_some() || begun.elapsed().as_secs() >= kill_after).await;
         worker.signal(libc::SIGKILL);
         worker.exit().await;
-        if self.settings == Settings::Database {
+        if self.settings == Settings::Defaults {
             assert!(worker.log().contains("waits up to 25 s"));
         }
     }
@@ -98,16 +94,14 @@ impl Deployment {
     }
 
     /// Pushes what each version would, and waits until the workers have seen it all.
-    async fn push_all(&self, phase: &str, has_new_arguments: bool) {
+    async fn push_all(&self, phase: &str) {
         self.push("export", &format!("export {phase}"), json!({"ms": 0})).await;
-        if has_new_arguments {
-            self.push("mail", &format!("new mail {phase}"), json!({"ms": 0})).await;
-        }
+        self.push("mail", &format!("new mail {phase}"), json!({"ms": 0})).await;
         self.push("mail", phase, json!({"ms": 0, "to": "ada"})).await;
         self.scene.event("done", phase).await;
     }
 
-    /// Starts a job that outlasts `grace`. It outlasts that of the database only in the long tests.
+    /// Starts a job that outlasts `grace`. It outlasts the default only in the long tests.
     async fn start_long_job(&self, id: &str) {
         self.push("mail", id, json!({"ms": self.limits.1 * 1000 + 1000, "to": "ada"})).await;
         self.scene.event("start", id).await;
@@ -142,16 +136,16 @@ pub async fn a_deployment_and_its_rollback_lose_no_job_and_no_run(language: Lang
 }
 
 pub async fn with_the_recommended_defaults_a_deployment_needs_no_option(language: Language) {
-    deploy_and_roll_back(Deployment::new(language, CURRENT, Settings::Database).await).await;
+    deploy_and_roll_back(Deployment::new(language, CURRENT, Settings::Defaults).await).await;
 }
 
 async fn deploy_and_roll_back(deployment: Deployment) {
     let old = deployment.start(1).await;
-    deployment.push_all("before new workers", true).await;
+    deployment.push_all("before new workers").await;
     let new = deployment.start(2).await;
     let changed_at = async || deployment.scene.session.one("SELECT updated_at FROM queen.schedules").await;
     let declared_at = changed_at().await;
-    deployment.push_all("side by side", true).await;
+    deployment.push_all("side by side").await;
     deployment.pass_a_minute().await;
     deployment.scene.event("done", "tick 2").await;
     assert_eq!(changed_at().await, declared_at, "the old worker has taken the schedule back");
@@ -159,32 +153,16 @@ async fn deploy_and_roll_back(deployment: Deployment) {
 
     deployment.stop(new).await;
     deployment.until_declared(1).await;
-    deployment.push_all("after the rollback", true).await;
+    deployment.push_all("after the rollback").await;
     deployment.start_long_job("during the stop").await;
     let new = deployment.start(2).await;
     deployment.stop(old).await;
     deployment.finish(new).await;
 }
 
-/// That library cannot wait for arguments, and takes a schedule back for a moment: the upgrade page says so.
-pub async fn a_deployment_from_the_library_of_0_2_0_loses_no_job_and_no_run(language: Language) {
-    let deployment = Deployment::new(language, "0.2.0", Settings::Options).await;
-    let old = deployment.start(1).await;
-    deployment.push_all("before new workers", false).await;
-    let new = deployment.start(2).await;
-    deployment.push_all("side by side", false).await;
-    deployment.pass_a_minute().await;
-    deployment.until_declared(2).await;
-
-    deployment.stop(new).await;
-    deployment.stop(old).await;
-    let old = deployment.start(1).await;
-    deployment.push_all("after the rollback", false).await;
-    deployment.start_long_job("during the stop").await;
-    let new = deployment.start(2).await;
-    deployment.stop(old).await;
-    deployment.until_declared(2).await;
-    deployment.finish(new).await;
+pub async fn a_deployment_from_the_previous_library_loses_no_job_and_no_run(language: Language) {
+    let previous = older().pop().unwrap();
+    deploy_and_roll_back(Deployment::new(language, previous, Settings::Options).await).await;
 }
 
 /// Reports a worker that has the job `export`, and stays alive until it is reported as stopped.
@@ -192,16 +170,28 @@ async fn report_other(scene: &Scene<'_>, is_stopped: bool) {
     let details = json!({"jobTypes": ["export"], "stopped": is_stopped});
     let report = format!("SELECT queen.report_worker('other', NULL, '{{{QUEUE}}}', '{details}')");
     scene
-        .storage()
-        .await
+        .session
         .run(&format!("{report}; UPDATE queen.worker_report SET seen_at = now() + '1 hour' WHERE name = 'other'"))
         .await;
 }
 
-pub async fn by_default_a_job_waits_only_while_another_worker_knows_it(language: Language) {
-    defaults::pin_original("a job that no live worker can run");
+pub async fn without_any_option_an_unknown_job_waits(language: Language) {
     let scene = Scene::new(language).await;
-    let mut worker = scene.ready_worker(json!({"concurrency": 1})).await;
+    let mut worker = scene.ready_worker(json!({})).await;
+    scene.push([job("export", "new", &["done"])]).await;
+    wait_for("the worker's answer", async || {
+        scene.assert_no_dead_letter().await;
+        scene.errors_of_jobs("retrying").await.iter().any(|reason| reason.contains("no handler"))
+    })
+    .await;
+    worker.stop().await;
+    scene.assert_no_dead_letter().await;
+    assert_eq!(scene.unsettled().await, 1);
+}
+
+pub async fn after_its_wait_a_job_stays_only_while_another_worker_knows_it(language: Language) {
+    let scene = Scene::new(language).await;
+    let mut worker = scene.ready_worker(json!({"concurrency": 1, "unknown_jobs_wait": BRIEF_WAIT})).await;
     let is_known = format!("SELECT queen.has_handler('{QUEUE}', NULL, 'task', 'other')");
     wait_for("the worker's job types", async || scene.session.one(&is_known).await == "t").await;
     report_other(&scene, false).await;

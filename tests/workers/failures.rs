@@ -2,22 +2,22 @@
 
 use crate::Language;
 use crate::process::wait_for;
-use crate::scene::{QUEUE, Scene, job, task};
+use crate::scene::{BRIEF_WAIT, QUEUE, Scene, job, task, with};
+use queen_tests::SUPERUSER;
 use queen_tests::sidecar::program;
-use queen_tests::{SUPERUSER, defaults};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::process::Command;
 use tokio::net::TcpSocket;
 
+/// The first worker leaves the queue with a limit of 20 deliveries.
 pub async fn a_later_worker_with_more_attempts_gets_all_of_them(language: Language) {
-    defaults::pin_original("three times a worker's attempts");
     let scene = Scene::new(language).await;
     scene.ready_worker(json!({"attempts": 1})).await.stop().await;
     scene.push([task("hopeless", &["fail"])]).await;
-    let _worker = scene.worker(json!({"attempts": 8}));
+    let _worker = scene.worker(json!({"attempts": 25}));
     scene.settled().await;
-    assert_eq!(scene.attempts("hopeless"), [1, 2, 3, 4, 5, 6, 7, 8]);
+    assert_eq!(scene.attempts("hopeless"), Vec::from_iter(1..=25));
     assert_eq!(scene.dead_letters("error_code").await, ["retries_exhausted"]);
 }
 
@@ -101,7 +101,7 @@ pub async fn the_victims_of_a_refused_connection_are_found_and_replayed_alone(la
     scene.settled().await;
     assert_eq!(scene.all("done").len(), 2);
     let pending = format!(
-        "SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id) FROM queen.dlq_list('{QUEUE}', status => 'pending')"
+        "SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id) FROM queen.dlq_list_v2('{QUEUE}', status => 'pending')"
     );
     assert_eq!(scene.session.one(&pending).await, "1 2 4 5");
 }
@@ -112,8 +112,7 @@ pub async fn a_cause_is_masked_in_failed_attempts_and_dead_letters(language: Lan
     scene.push([task("a", &["sync:leak", "gate fail"])]).await;
     let mut worker = scene.worker(json!({"attempts": 2}));
     wait_for("the second attempt", async || scene.attempts("a").len() == 2).await;
-    let of_attempt = format!("SELECT error FROM queen.jobs('running', '{QUEUE}')");
-    let of_attempt = scene.session.one(&of_attempt).await;
+    let of_attempt = scene.errors_of_jobs("running").await.remove(0);
     scene.push([task("b", &["sync:leak"])]).await;
     wait_for("the dead letter", async || !scene.dead_letters("error").await.is_empty()).await;
     for error in [of_attempt, scene.dead_letters("error").await.remove(0)] {
@@ -122,4 +121,35 @@ pub async fn a_cause_is_masked_in_failed_attempts_and_dead_letters(language: Lan
     }
     scene.open_gate();
     worker.stop().await;
+}
+
+pub async fn a_log_shows_only_keys_that_look_like_ids(language: Language) {
+    const IDS: [&str; 2] = ["order-7", "67e55044-10b1-426f-9247-bb680e5fe0c8"];
+    const PERSONAL: [&str; 4] = ["ada@example.com", "Lovelace", "4111111111111111", "phone:4915112345678"];
+    let check = |log: &str| {
+        for key in PERSONAL {
+            assert!(!log.contains(key), "{log}");
+        }
+        let failures = Vec::from_iter(log.lines().filter(|line| line.contains("no rate")));
+        for key in IDS {
+            // One line announces the retry, and one the dead letter.
+            assert_eq!(failures.iter().filter(|line| line.contains(&format!("key=\"{key}\""))).count(), 2, "{log}");
+        }
+        assert!(failures.len() >= 2 * (IDS.len() + PERSONAL.len()), "{log}");
+    };
+    let scene = Scene::new(language).await;
+    let keys = || IDS.into_iter().chain(PERSONAL).enumerate();
+    for (n, key) in keys() {
+        let jobs = [job("reset", &format!("fails {n}"), &["fail"]), job("fax", &format!("unknown {n}"), &[])];
+        scene.push(jobs.map(|one| with(one, json!({"queue": "passwords", "partition": key})))).await;
+    }
+    let mut worker = scene.worker(json!({"attempts": 2, "unknown_jobs_wait": BRIEF_WAIT, "until_empty": true}));
+    assert!(worker.exit().await.success());
+    check(&worker.log());
+
+    let scene = Scene::new(language).await;
+    for (n, key) in keys() {
+        scene.publish(key, &format!("a{n}:fail a{n}.blocked")).await;
+    }
+    check(&scene.subscribe_until_empty(json!({})).await);
 }

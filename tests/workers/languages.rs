@@ -1,7 +1,7 @@
 //! Producers and workers of all languages at once.
 
 use crate::process::wait_for;
-use crate::router::Route;
+use crate::rights::Role;
 use crate::scene::Scene;
 use crate::{LANGUAGES, Language};
 use serde_json::json;
@@ -11,12 +11,12 @@ const JOBS_OF_A_PRODUCER: usize = 20;
 const JOBS_IN_A_SECOND: usize = 12;
 const CONCURRENCY: usize = 2;
 
-pub async fn all_share_one_queue_and_one_rate_limit_and_run_each_job_once(route: Route) {
-    let mut scene = Scene::new(Language { route, ..LANGUAGES[0] }).await;
+pub async fn all_share_one_queue_and_one_rate_limit_and_run_each_job_once(role: Role) {
+    let mut scene = Scene::new(Language { role, ..LANGUAGES[0] }).await;
     let (mut workers, mut ids) = (Vec::new(), Vec::new());
     for &language in LANGUAGES {
         let own: Vec<_> = (0..JOBS_OF_A_PRODUCER).map(|n| format!("{} {n}", language.name)).collect();
-        scene.language = Language { route, ..language };
+        scene.language = Language { role, ..language };
         workers.push(scene.worker(json!({"enqueue": own, "rate": [JOBS_IN_A_SECOND, 1], "concurrency": CONCURRENCY})));
         ids.extend(own);
     }

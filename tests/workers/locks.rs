@@ -15,7 +15,7 @@ async fn lock_a_running_job(scene: &Scene<'_>, lease: u32) -> (Worker, Session) 
     let worker = scene.worker(json!({"ordered": true, "concurrency": 3, "lease": lease, "grace": 0}));
     scene.push([in_key("a", "locked", &["gate"]), in_key("a", "behind", &["done"])]).await;
     scene.event("start", "locked").await;
-    let holder = scene.storage().await;
+    let holder = scene.second_session().await;
     holder.run("BEGIN; SELECT queen.ack_lease(lease_id) FROM queen.cursor WHERE lease_id IS NOT NULL").await;
     (worker, holder)
 }

@@ -9,7 +9,6 @@ mod flows;
 mod languages;
 mod ledger;
 mod locks;
-mod lost_shards;
 mod many_queues;
 mod messages;
 mod neighbours;
@@ -23,7 +22,6 @@ mod random_faults;
 mod releases;
 mod rights;
 mod round_trips;
-mod router;
 #[path = "programs/flow.rs"]
 mod rust_flow_worker;
 #[path = "programs/ledger.rs"]
@@ -46,7 +44,7 @@ mod watching;
 
 use libtest_mimic::{Arguments, Trial};
 use queen_tests::is_long;
-use router::Route;
+use rights::Role;
 use std::process::ExitCode;
 
 /// A library for jobs, and the program that runs its worker.
@@ -65,9 +63,9 @@ pub struct Language {
     main_file: &'static str,
     /// What the traceback of a failed job contains, if ordinary errors of the language have one.
     traceback: Option<&'static str>,
-    /// Whether its worker keeps the defaults of release 0.1.0: copies of dead letters, and no retention.
-    has_defaults_of_0_1_0: bool,
-    route: Route,
+    /// Whether its worker copies dead letters to `QUEUE.dead`.
+    copies_dead_letters: bool,
+    role: Role,
     /// Whether its jobs run in child processes.
     has_processes: bool,
     /// Its label, if its programs are those of a release.
@@ -75,11 +73,11 @@ pub struct Language {
 }
 
 impl Language {
-    /// Returns all languages, and on the direct route also Python with processes and the programs of releases.
-    fn on(route: Route) -> impl Iterator<Item = Self> {
+    /// Returns all languages, and for a service also Python with processes and the programs of releases.
+    fn on(role: Role) -> impl Iterator<Item = Self> {
         let variants = [processes::PYTHON].into_iter().chain(releases::languages());
-        let variants = variants.filter(move |_| matches!(route, Route::Direct));
-        LANGUAGES.iter().map(move |&language| Self { route, ..language }).chain(variants)
+        let variants = variants.filter(move |_| matches!(role, Role::Service));
+        LANGUAGES.iter().map(move |&language| Self { role, ..language }).chain(variants)
     }
 
     /// Returns the beginning of the names of its trials.
@@ -87,7 +85,7 @@ impl Language {
         if let Some(label) = self.frozen_label {
             return label.to_owned();
         }
-        format!("{}{}", if self.has_processes { processes::PREFIX } else { self.route.prefix() }, self.name)
+        format!("{}{}", if self.has_processes { processes::PREFIX } else { self.role.prefix() }, self.name)
     }
 }
 
@@ -100,8 +98,8 @@ const LANGUAGES: &[Language] = &[
         neighbours: "tests/workers/programs/neighbours.py",
         command: &[PYTHON, "tests/workers/programs/worker.py"],
         traceback: Some("worker.py\", line "),
-        has_defaults_of_0_1_0: true,
-        route: Route::Direct,
+        copies_dead_letters: true,
+        role: Role::Service,
         has_processes: false,
         frozen_label: None,
     },
@@ -113,8 +111,8 @@ const LANGUAGES: &[Language] = &[
         neighbours: RUST_NEIGHBOURS,
         command: &["/proc/self/exe", RUST_WORKER],
         traceback: None,
-        has_defaults_of_0_1_0: true,
-        route: Route::Direct,
+        copies_dead_letters: true,
+        role: Role::Service,
         has_processes: false,
         frozen_label: None,
     },
@@ -126,8 +124,8 @@ const LANGUAGES: &[Language] = &[
         neighbours: "clients/typescript/build/suite-neighbours.js",
         command: &[NODE, "clients/typescript/build/suite-worker.js"],
         traceback: Some("suite-worker.js:"),
-        has_defaults_of_0_1_0: false,
-        route: Route::Direct,
+        copies_dead_letters: false,
+        role: Role::Service,
         has_processes: false,
         frozen_label: None,
     },
@@ -161,9 +159,9 @@ fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send +
 
 /// Returns a trial for each case and language.
 macro_rules! trials {
-    ($route:expr; $($module:ident::{$($case:ident),* $(,)?}),* $(,)?) => {{
+    ($role:expr; $($module:ident::{$($case:ident),* $(,)?}),* $(,)?) => {{
         let mut trials = Vec::new();
-        $($(for language in Language::on($route) {
+        $($(for language in Language::on($role) {
             let name = format!("{}::{}::{}", language.label(), stringify!($module), stringify!($case));
             trials.push(trial(name, move || $module::$case(language)));
         })*)*
@@ -192,48 +190,41 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
-    let locks = trials![Route::Direct; locks::{
+    let locks = trials![Role::Service; locks::{
         a_locked_key_delays_no_other_renewal_or_interruption,
         a_locked_key_delays_no_other_acknowledgment_or_release,
     }];
-    let round_trips = trials![Route::Direct; round_trips::{
+    let round_trips = trials![Role::Service; round_trips::{
         a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed_separately,
         with_a_concurrency_of_128_a_backlog_needs_few_statements,
         completion_and_pop_share_a_statement_through_pgbouncer,
-        only_several_new_events_with_the_recommended_defaults_cause_a_pause,
+        only_several_new_events_cause_a_pause,
         under_once_the_next_event_of_a_key_needs_only_a_pop,
         a_locked_completion_holds_up_no_pop,
         a_failing_pop_undoes_no_completion,
         a_stop_during_a_pop_keeps_its_completion_and_leaves_no_lease,
         a_completion_outlasts_a_connection_that_goes_silent,
-        an_extension_without_ack_leases_gets_the_older_statements,
-        a_login_without_ack_leases_sends_the_older_statements,
+        a_login_without_ack_leases_completes_each_lease_by_itself,
     }];
-    let many_queues = trials![Route::Direct; many_queues::{
+    let many_queues = trials![Role::Service; many_queues::{
         a_lone_job_takes_a_pop_an_acknowledgment_and_a_wait,
         a_busy_worker_does_not_pop_its_empty_queues,
         until_empty_pops_each_queue_before_it_ends,
         an_idle_worker_sets_up_all_dropped_queues_when_a_wait_names_one,
         a_busy_worker_sets_up_a_dropped_queue_without_a_job,
     }];
-    let blocked_keys = trials![Route::Direct; blocked_keys::{
+    let blocked_keys = trials![Role::Service; blocked_keys::{
         single_events_wait_for_a_repair_and_a_rebuild_gets_the_same,
         batches_wait_for_a_repair_and_a_rebuild_gets_the_same,
         the_recommended_defaults_block_keys_unless_the_subscriber_declines,
-        with_older_defaults_keys_block_from_the_first_subscriber_that_asks,
+        after_a_decline_keys_block_from_the_first_subscriber_that_asks,
         a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident,
-        a_database_that_cannot_count_blocked_keys_causes_no_warning,
+        a_login_that_may_not_count_blocked_keys_causes_no_warning,
         a_worker_that_ends_says_what_it_leaves_behind,
         an_event_that_commits_early_blocks_its_key,
         a_batch_that_commits_early_is_replayed_in_order_before_later_events,
     }];
-    let outages = trials![Route::Router; lost_shards::{
-        the_jobs_of_other_shards_go_on_while_one_is_suspended,
-        the_jobs_of_other_shards_go_on_while_one_is_stopped,
-        unsettled_jobs_of_a_lost_shard_leave_room_for_others,
-        a_worker_waits_for_a_shard_to_start_but_not_to_stop,
-    }];
-    let rights = trials![Route::Direct; rights::{
+    let rights = trials![Role::Service; rights::{
         a_worker_and_a_subscriber_fail_their_probes_until_they_may_consume,
         a_revoke_fails_the_probe_until_the_next_grant_and_other_queues_go_on,
         a_revoke_ends_no_lease_in_another_queue,
@@ -247,19 +238,14 @@ fn main() -> ExitCode {
         neighbours::trials(),
         typescript::trials(),
         locks,
-        suite(Route::Direct),
+        suite(Role::Service),
         once::trials(),
         blocked_keys,
-        trials![Route::Router; blocked_keys::{single_events_wait_for_a_repair_and_a_rebuild_gets_the_same}],
         round_trips,
         many_queues,
-        trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
         rights,
-        rights::select_wide(suite(Route::Wide)),
-        trials![Route::Wide; blocked_keys::{a_worker_that_ends_says_what_it_leaves_behind,}],
-        trials![Route::Router; blocked_keys::{a_worker_that_ends_says_what_it_leaves_behind,}],
-        outages,
-        router::select(suite(Route::Router)),
+        rights::select_wide(suite(Role::Admin)),
+        trials![Role::Admin; blocked_keys::{a_worker_that_ends_says_what_it_leaves_behind,}],
     ];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     processes::leave_out(&mut all);
@@ -276,24 +262,25 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-fn suite(route: Route) -> Vec<Trial> {
-    let long = trials![route; random_faults::{no_job_is_lost_stuck_or_dead_without_cause}];
+fn suite(role: Role) -> Vec<Trial> {
+    let long = trials![role; random_faults::{no_job_is_lost_stuck_or_dead_without_cause}];
     let long = long.into_iter().map(|trial| trial.with_ignored_flag(random_faults::duration().is_none()));
     // The cases that wait longest come first.
-    let cases = trials![route;
+    let cases = trials![role;
         deployments::{
             a_deployment_and_its_rollback_lose_no_job_and_no_run,
-            a_deployment_from_the_library_of_0_2_0_loses_no_job_and_no_run,
+            a_deployment_from_the_previous_library_loses_no_job_and_no_run,
             with_the_recommended_defaults_a_deployment_needs_no_option,
             options_win_over_the_recommended_defaults,
-            by_default_a_job_waits_only_while_another_worker_knows_it,
+            after_its_wait_a_job_stays_only_while_another_worker_knows_it,
+            without_any_option_an_unknown_job_waits,
             with_a_wait_of_0_an_unknown_job_dies_at_once,
             jobs_that_no_worker_learns_die_after_the_wait,
         },
         subscribers::{
             events_keep_their_order_and_foreign_ones_are_passed,
             a_failed_batch_costs_only_the_event_that_fails,
-            waits_show_their_reasons_and_failures_their_keys,
+            waits_show_their_reasons,
             a_deferred_backlog_stays_in_batches,
             an_outage_does_not_split_a_backlog_of_batches,
             an_undone_batch_is_split_although_it_has_a_pause,
@@ -309,8 +296,8 @@ fn suite(route: Route) -> Vec<Trial> {
         flows::{a_map_reduce_and_a_chain_go_on_after_deaths_and_replays},
         telemetry::{
             spans_keep_the_contract,
-            the_defaults_decide_whether_a_job_for_later_begins_a_new_trace,
-            the_defaults_also_hold_for_a_producer_without_a_worker,
+            a_job_for_later_begins_a_new_trace,
+            a_job_for_later_begins_a_new_trace_also_if_no_worker_has_enqueued_it,
             each_dead_letter_is_one_report_with_a_trace_of_its_own,
         },
         watching::{
@@ -319,7 +306,7 @@ fn suite(route: Route) -> Vec<Trial> {
             the_probe_passes_although_the_first_queue_cannot_be_read,
             the_probe_fails_if_cancelled_jobs_hold_all_places,
             the_probe_passes_during_an_outage_of_the_database,
-            a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with_the_recommended_defaults,
+            a_function_without_its_lease_is_stuck_and_fails_the_probe_once_the_database_is_back,
             a_worker_can_run_until_its_queues_are_empty,
             a_job_continues_the_trace_of_a_producer_in_python,
         },
@@ -351,7 +338,7 @@ fn suite(route: Route) -> Vec<Trial> {
             workers_leave_no_settings_behind_in_pgbouncer,
             a_worker_names_its_sessions_unless_the_connection_string_does,
             the_first_line_of_the_log_says_what_a_worker_serves,
-            the_log_names_the_defaults_that_apply,
+            a_worker_refuses_an_older_extension,
         },
         signals::{
             a_cancel_reaches_a_job_without_a_renewal_of_its_lease,
@@ -366,6 +353,7 @@ fn suite(route: Route) -> Vec<Trial> {
             a_ranked_queue_comes_first,
             an_idle_worker_does_not_pop_between_its_waits,
             a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention,
+            a_worker_does_not_shorten_the_retention_that_an_administrator_has_set,
             first_time_is_true_once_in_each_group,
             first_time_ignores_a_causation_id_of_the_producer,
             first_time_is_false_for_a_job_that_release_0_1_0_has_done,
@@ -389,19 +377,20 @@ fn suite(route: Route) -> Vec<Trial> {
             the_same_error_in_two_job_types_is_two_failures,
             the_victims_of_a_refused_connection_are_found_and_replayed_alone,
             a_cause_is_masked_in_failed_attempts_and_dead_letters,
+            a_log_shows_only_keys_that_look_like_ids,
         },
     ];
     // The worker in Rust closes its connection instead, and the wait ends at its timeout.
-    let cancelling = trials![route; signals::{a_stop_cancels_the_wait_of_an_idle_worker}];
+    let cancelling = trials![role; signals::{a_stop_cancels_the_wait_of_an_idle_worker}];
     let cancelling = cancelling.into_iter().filter(|trial| !trial.name().contains("rust::"));
-    let roles = trials![route; sessions::{a_worker_takes_the_role_of_its_options_also_through_pgbouncer}];
+    let roles = trials![role; sessions::{a_worker_takes_the_role_of_its_options_also_through_pgbouncer}];
     let roles = roles.into_iter().filter(|trial| trial.name().contains("python::"));
     // In TypeScript, a function loses its place at its time limit.
-    let overdue = trials![route; watching::{the_probe_fails_if_all_places_have_passed_their_time_limit}];
+    let overdue = trials![role; watching::{the_probe_fails_if_all_places_have_passed_their_time_limit}];
     let overdue = overdue.into_iter().filter(|trial| !trial.name().contains("typescript::"));
     let together = trial(
-        format!("{}languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once", route.prefix()),
-        move || languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once(route),
+        format!("{}languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once", role.prefix()),
+        move || languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once(role),
     );
     let flow = trial(
         "flows::a_flow_has_one_last_job_with_the_right_counts_through_a_crash_and_retention".to_owned(),

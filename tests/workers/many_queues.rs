@@ -4,7 +4,6 @@ use crate::Language;
 use crate::process::{Worker, wait_for};
 use crate::round_trips::Sent::{Pop, Wait};
 use crate::round_trips::Statements;
-use crate::router::Route;
 use crate::scene::{Scene, job, task, with};
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -67,10 +66,6 @@ pub async fn a_busy_worker_does_not_pop_its_empty_queues(language: Language) {
 /// Each kind of job becomes due in a queue that the worker has found empty, while it never runs out of other jobs.
 pub async fn a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_queues(language: Language) {
     let scene = Scene::new(language).await;
-    if matches!(language.route, Route::Router) {
-        // A pop can set up a dropped queue only if the copies of its dead letters go to the same shard.
-        scene.session.run("SELECT queen.place('passwords.dead', 0)").await;
-    }
     let quiet = |n: u32, id: &str, runs: &[&str]| {
         let payload = json!({"job_type": format!("quiet.{n}"), "payload": {"id": id, "runs": runs}});
         with(task(id, runs), json!({"queue": format!("quiet.{n}"), "payload": payload}))

@@ -3,7 +3,6 @@
 use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{BRIEF_WAIT, QUEUE, Scene, task, with};
-use queen_tests::defaults;
 use queen_tests::session::quote;
 use serde_json::json;
 
@@ -20,8 +19,6 @@ enum Fate {
 async fn check(language: Language, messages: &[(&str, &str, &str, Fate)]) {
     let scene = Scene::new(language).await;
     let mut worker = scene.ready_worker(json!({"unknown_jobs_wait": BRIEF_WAIT})).await;
-    // A router refuses a batch that is too deep for PostgreSQL's parser, but must deliver what its shard has stored.
-    let storage = scene.storage().await;
     for (id, payload, headers, fate) in messages {
         let members = format!(r#""job_type": "task", "payload": {{"id": "{id}", "runs": ["done"]}}"#);
         let payload = payload.replace("JOB", &members);
@@ -29,7 +26,7 @@ async fn check(language: Language, messages: &[(&str, &str, &str, Fate)]) {
             format!(r#"{{"queue": "{QUEUE}", "transactionId": "{id}", "payload": {payload}, "headers": {headers}}}"#);
         let neighbours = [format!("before {id}"), format!("after {id}")];
         let items = format!("[{}, {odd}, {}]", task(&neighbours[0], &["done"]), task(&neighbours[1], &["done"]));
-        storage.run(&format!("SELECT queen.push_batch_json({})", quote(&items))).await;
+        scene.session.run(&format!("SELECT queen.push_batch_json({})", quote(&items))).await;
         wait_for(&format!("the message `{id}` to be settled"), async || {
             assert_eq!(worker.status(), None, "the message `{id}` has ended the worker");
             scene.unsettled().await == 0
@@ -107,10 +104,9 @@ pub async fn deep_and_huge_messages_do_not_end_a_worker(language: Language) {
 }
 
 pub async fn jobs_and_queues_of_release_0_1_0_work(language: Language) {
-    defaults::pin_original("The workers of the libraries of 0.1.0 do not set up a queue");
     let scene = Scene::new(language).await;
     let options = json!({"parallel": "all", "maxDeliveries": 15, "deadLetterTo": ".dead", "deadlines": true});
-    scene.session.run(&format!("SELECT queen.configure('{QUEUE}', '{options}')")).await;
+    scene.session.run(&format!("SELECT queen.configure_json('{QUEUE}', '{options}')")).await;
     let body =
         |id: &str, more| with(json!({"job_type": "task", "payload": {"id": id, "runs": ["fail", "done"]}}), more);
     let of_queuey = json!({

@@ -2,8 +2,8 @@
 
 use crate::ledger::{Form, Ledger};
 use crate::process::Worker;
+use crate::rights::Role;
 use crate::rights::SERVICE;
-use crate::router::Route;
 use crate::scene::{OTHER_BACKENDS, Scene, with};
 use crate::{Language, trial};
 use libtest_mimic::Trial;
@@ -44,7 +44,7 @@ pub fn trials() -> Vec<Trial> {
             trials.push(trial(name, move || $case(setup)));
         })*};
     }
-    for language in Language::on(Route::Direct) {
+    for language in Language::on(Role::Service) {
         let long = Setup { language, is_short: false, swaps_drivers: false };
         let short = Setup { is_short: true, ..long };
         add!(long, "long::"; the_host_vanishes, the_host_vanishes_behind_pgbouncer, the_primary_hangs, a_proxy_goes_silent);
@@ -210,10 +210,11 @@ async fn slow_statements_and_commits_are_left_alone(setup: Setup) {
 async fn a_worker_sets_keepalives_unless_they_are_chosen_or_pooled(setup: Setup) {
     const RECORD_SETTINGS: &str = "
         CREATE TABLE seen (settings text);
-        ALTER FUNCTION queen.defaults RENAME TO real_defaults;
-        CREATE FUNCTION queen.defaults() RETURNS jsonb LANGUAGE sql AS $$
+        ALTER FUNCTION queen.declare_events RENAME TO real_declare_events;
+        CREATE FUNCTION queen.declare_events(text, text, jsonb) RETURNS jsonb LANGUAGE sql AS $$
             INSERT INTO public.seen SELECT coalesce(string_agg(setting, ' ' ORDER BY name), '') FROM pg_settings
-             WHERE name ~ '^tcp_' AND source = 'session' RETURNING NULL::jsonb $$";
+             WHERE name ~ '^tcp_' AND source = 'session';
+            SELECT queen.real_declare_events($1, $2, $3) $$";
 
     let address = unused_address();
     let cluster = Cluster::start_with(&[("listen_addresses", &address)]);

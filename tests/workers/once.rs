@@ -2,11 +2,10 @@
 
 use crate::ledger::{Form, Ledger};
 use crate::process::wait_for;
-use crate::router::Route;
+use crate::rights::Role;
 use crate::scene::{QUEUE, with};
 use crate::{Language, trial};
 use libtest_mimic::Trial;
-use queen_tests::defaults;
 use queen_tests::relay::Relay;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -18,7 +17,7 @@ const SKIPPED: &str = "skipped: it was done before";
 macro_rules! in_all_forms {
     ($($case:ident: $($main_form:ident)*),* $(,)?) => {{
         let mut trials = Vec::new();
-        $(for language in Language::on(Route::Direct) {
+        $(for language in Language::on(Role::Service) {
             for form in Form::ALL {
                 let variant = if [$(Form::$main_form),*].contains(&form) { "" } else { "variant::" };
                 let name = format!("{}::once::{variant}{}::{}", language.label(), stringify!($case), form.name());
@@ -116,10 +115,8 @@ async fn a_pool_smaller_than_the_concurrency_costs_no_attempt(language: Language
 }
 
 async fn an_undone_completion_is_repeated_after_a_pause(language: Language, form: Form) {
-    defaults::pin_original("`undoneCompletionFails`");
     let ledger = Ledger::new(language, form).await;
     ledger.push(&["a"]).await;
-    // In an ordered partition, each run counts towards `maxDeliveries`, which the worker derives from the attempts.
     let worker = ledger.worker(json!({"fault": "undo", "attempts": 100}));
     let mut before_first_run = Instant::now();
     wait_for("three runs", async || {
@@ -133,7 +130,7 @@ async fn an_undone_completion_is_repeated_after_a_pause(language: Language, form
     .await;
     // A slow machine only lengthens the pauses.
     assert!(before_first_run.elapsed() >= Duration::from_secs(2), "two pauses took {:?}", before_first_run.elapsed());
-    assert_eq!(ledger.scene.attempts("a")[..3], [1, 1, 1]);
+    assert_eq!(ledger.scene.attempts("a")[..3], [1, 2, 3]);
     assert!(worker.warnings().iter().any(|line| line.contains("undone") || line.contains("not committed")));
     assert_eq!(ledger.booked("service").await, [""; 0]);
 
@@ -269,7 +266,7 @@ async fn check_early_commit(language: Language, form: Form, fault: &str) {
         assert!(error.contains("committed or rolled back"), "{error}");
         assert!(error.contains("committed early") && error.contains("runs the whole handler again"), "{error}");
     }
-    let codes = format!("SELECT string_agg(DISTINCT error_code, ' ') FROM queen.dlq_list(queue => '{QUEUE}')");
+    let codes = format!("SELECT string_agg(DISTINCT error_code, ' ') FROM queen.dlq_list_v2(queue => '{QUEUE}')");
     assert_eq!(ledger.scene.session.one(&codes).await, "committed_early");
 
     ledger.scene.open_gate();

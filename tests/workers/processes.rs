@@ -23,7 +23,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("a_pool_smaller_than_the_concurrency", SHARED_POOL),
     ("only_several_new_events", "it counts on pops that leave slots free, but children start only when needed"),
     ("with_a_concurrency_of_128", "it counts on pops for all slots, but children start only when needed"),
-    ("a_deployment_from_the_library_of_0_2_0", "that library has no processes"),
+    ("a_deployment_from_the_previous_library", "its wrapper would run both versions with today's library"),
     ("two_handlers_for_one_type_and_group", "its program starts a second worker itself, which each child would repeat"),
     ("::asyncpg::", "its program makes the pool in an event loop of its own, but a command owns the loop"),
 ];

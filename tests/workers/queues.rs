@@ -3,7 +3,6 @@
 use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, task, with};
-use queen_tests::defaults;
 use serde_json::json;
 use std::time::Duration;
 
@@ -59,21 +58,41 @@ pub async fn a_ranked_queue_comes_first(language: Language) {
 }
 
 pub async fn a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention(language: Language) {
-    defaults::pin_original("0; 604800 from some workers");
     let scene = Scene::new(language).await;
     scene.push([task("dead", &["fatal"])]).await;
     scene.ready_worker(json!({})).await.stop().await;
     let copies = "SELECT string_agg(headers ->> 'x-death-reason', ', ') FROM queen.pop('analytics.dead', batch => 9)";
-    let (copy, keep) =
-        if language.has_defaults_of_0_1_0 { ("fatal error: no such mailbox", "0") } else { ("", "604800") };
+    let copy = if language.copies_dead_letters { "fatal error: no such mailbox" } else { "" };
     assert_eq!(scene.session.one(copies).await, copy);
-    assert_eq!([scene.option("completedRetentionSeconds").await, scene.option("retentionSeconds").await], [keep, "0"]);
+    assert_eq!(
+        [scene.option("completedRetentionSeconds").await, scene.option("retentionSeconds").await],
+        ["604800", "0"]
+    );
     assert_eq!(scene.option("deadlines").await, "true");
 
     scene.ready_worker(json!({"keep_finished": 86_400})).await.stop().await;
     assert_eq!(scene.option("completedRetentionSeconds").await, "86400");
     scene.ready_worker(json!({})).await.stop().await;
     assert_eq!(scene.option("completedRetentionSeconds").await, "86400");
+}
+
+pub async fn a_worker_does_not_shorten_the_retention_that_an_administrator_has_set(language: Language) {
+    const YEAR: u32 = 365 * 86_400;
+    let scene = Scene::new(language).await;
+    scene.configure(json!({"completedRetentionSeconds": YEAR})).await;
+    for queue in [QUEUE, "passwords"] {
+        scene.push((0..3).map(|n| with(task(&format!("{queue} {n}"), &["done"]), json!({"queue": queue})))).await;
+        assert!(scene.worker(json!({"keep_finished": 1, "until_empty": true})).exit().await.success());
+    }
+    let stored =
+        async |queue: &str| scene.session.number(&format!("SELECT count(*) FROM queen.messages('{queue}')")).await;
+    // The other queue has the worker's value, and its jobs have finished later.
+    wait_for("the deletion in the other queue", async || {
+        scene.session.run("SELECT pg_sleep(0.2), queen.maintain()").await;
+        stored("passwords").await == 0
+    })
+    .await;
+    assert_eq!((stored(QUEUE).await, scene.option("completedRetentionSeconds").await), (3, YEAR.to_string()));
 }
 
 pub async fn first_time_is_true_once_in_each_group(language: Language) {

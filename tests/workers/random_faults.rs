@@ -6,7 +6,6 @@ use crate::process::{Worker, wait_for};
 use crate::scene::{QUEUE, Scene, job, task};
 use fastrand::Rng;
 use queen_tests::Cluster;
-use queen_tests::defaults::by_defaults;
 use queen_tests::relay::Relay;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -51,9 +50,8 @@ const FAULTS: &[Fault] = {
     &[Kill, Stop, Freeze, Silence, CutOff, Disconnect, TerminateBackends, Restart, Crash]
 };
 
-fn max_deliveries() -> usize {
-    by_defaults(3 * ATTEMPTS, 20)
-}
+/// That of a new queue, which is more than these attempts need.
+const MAX_DELIVERIES: usize = 20;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a whole number")))
@@ -168,7 +166,7 @@ pub async fn no_job_is_lost_stuck_or_dead_without_cause(language: Language) {
 
 /// Each delivery of the poison needs a new process, so each gets the time of one wait.
 async fn wait_for_each_crash(scene: &Scene<'_>, workers: &mut [Supervised], poison: &str) {
-    for crashes in 1..=max_deliveries() {
+    for crashes in 1..=MAX_DELIVERIES {
         wait_for("the next delivery of the poison", async || {
             workers.iter_mut().for_each(|worker| worker.keep_running(scene));
             scene.attempts(poison).len() >= crashes || scene.unsettled().await == 0
@@ -219,7 +217,7 @@ async fn judge(scene: &Scene<'_>, jobs: &[(String, &[&str])]) {
             None => count("done") > 0,
             Some(error) if error.starts_with("fatal error") => runs[0].ends_with("fatal") && count("failed") > 0,
             Some(error) if error.starts_with("max attempts") => count("failed") >= ATTEMPTS,
-            Some(error) => has_poison && error.contains(&format!("delivered {} times", max_deliveries())),
+            Some(error) => has_poison && error.contains(&format!("delivered {MAX_DELIVERIES} times")),
         };
         assert!(is_right, "job {id} {runs:?}, dead letter: {:?}\n{history:?}", errors.get(id));
     }

@@ -1,13 +1,31 @@
 //! The logins of the workers, and what a worker does if its service lacks a grant.
 
 use crate::process::{Worker, wait_for};
-use crate::router::Route;
 use crate::scene::{QUEUE, Scene, task, with};
 use crate::{Language, is_long};
 use libtest_mimic::Trial;
 use serde_json::json;
 
 pub const SERVICE: &str = "worker_service";
+
+/// What the login of a case's workers is.
+#[derive(Clone, Copy)]
+pub enum Role {
+    /// A service with grants.
+    Service,
+    /// A member of `queen_admin`.
+    Admin,
+}
+
+impl Role {
+    /// Returns the beginning of the names of its trials.
+    pub fn prefix(self) -> &'static str {
+        match self {
+            Self::Service => "",
+            Self::Admin => "wide::",
+        }
+    }
+}
 
 /// Copies of dead letters need no grant, so no queue `.dead` has one.
 const GRANTS: &str = "
@@ -20,25 +38,23 @@ const SHORT: &[&str] = &["a_worker_can_run_until_its_queues_are_empty"];
 
 pub fn select_wide(trials: Vec<Trial>) -> Vec<Trial> {
     let is_chosen = |trial: &Trial| is_long() || SHORT.iter().any(|case| trial.name().ends_with(case));
-    trials.into_iter().filter(|trial| trial.name().starts_with(Route::Wide.prefix()) && is_chosen(trial)).collect()
+    trials.into_iter().filter(|trial| trial.name().starts_with(Role::Admin.prefix()) && is_chosen(trial)).collect()
 }
 
 impl Scene<'_> {
     /// Returns the login of the workers.
     pub fn login(&self) -> &'static str {
-        match self.language.route {
-            Route::Direct => SERVICE,
-            Route::Wide => "worker_admin",
-            Route::Router => "postgres",
+        match self.language.role {
+            Role::Service => SERVICE,
+            Role::Admin => "worker_admin",
         }
     }
 
     /// Creates that login, and lets it use the tables that a case creates.
     pub async fn create_login(&self) {
-        let (role, grants) = match self.language.route {
-            Route::Direct => ("queen_service", GRANTS),
-            Route::Wide => ("queen_admin", ""),
-            Route::Router => return,
+        let (role, grants) = match self.language.role {
+            Role::Service => ("queen_service", GRANTS),
+            Role::Admin => ("queen_admin", ""),
         };
         let login = self.login();
         self.cluster.create_login(login, &[role]);

@@ -5,7 +5,6 @@ use crate::ledger::{Form, Ledger};
 use crate::process::{Worker, wait_for};
 use crate::scene::{OTHER_BACKENDS, QUEUE, Scene, with};
 use Sent::{AckLeases, CompleteAndPop, OtherAck, Pop, Wait};
-use queen_tests::defaults;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
 use serde_json::{Value, json};
 
@@ -169,8 +168,7 @@ pub async fn completion_and_pop_share_a_statement_through_pgbouncer(language: La
     assert_one_statement_each(&statements.until_idle().await);
 }
 
-pub async fn only_several_new_events_with_the_recommended_defaults_cause_a_pause(language: Language) {
-    defaults::pin_original("`gatherEvents`");
+pub async fn only_several_new_events_cause_a_pause(language: Language) {
     let scene = Scene::new(language).await;
     let mut statements = Statements::record(&scene).await;
     let mut skips_wait_after = async |events: usize| {
@@ -178,16 +176,7 @@ pub async fn only_several_new_events_with_the_recommended_defaults_cause_a_pause
         scene.push(one_for_each_key(events)).await;
         skips_a_wait(&statements.until_idle().await)
     };
-    let mut original = scene.subscriber(json!({}));
-    for _ in 0..3 {
-        assert!(!skips_wait_after(3).await);
-    }
-    original.stop().await;
-    scene.terminate_backends().await;
-    scene.session.wait_for(&format!("SELECT count(*) = 0 FROM {OTHER_BACKENDS}")).await;
-
-    scene.move_to_recommended_defaults().await;
-    let _recommended = scene.subscriber(json!({}));
+    let _subscriber = scene.subscriber(json!({}));
     for _ in 0..3 {
         assert!(!skips_wait_after(1).await);
     }
@@ -218,7 +207,7 @@ pub async fn under_once_the_next_event_of_a_key_needs_only_a_pop(language: Langu
 
 pub async fn a_locked_completion_holds_up_no_pop(language: Language) {
     let scene = Scene::new(language).await;
-    let holder = scene.storage().await;
+    let holder = scene.second_session().await;
     let mut statements = Statements::record(&scene).await;
     let subscriber = hold_first_event(&scene).await;
     holder.run("BEGIN; SELECT queen.ack_lease(lease_id) FROM queen.cursor WHERE lease_id IS NOT NULL").await;
@@ -270,29 +259,15 @@ pub async fn a_completion_outlasts_a_connection_that_goes_silent(language: Langu
     assert_eq!(scene.calls("start"), ["a1", "a2"]);
 }
 
-/// The pop tries the function once, and then the settlement does.
-async fn assert_gives_up_ack_leases(scene: &Scene<'_>, settings: Value) {
-    let statements = Statements::record(scene).await;
-    handle_one_key(scene, settings).await;
-    let log = statements.log();
-    let refusals = log.lines().filter(|line| line.contains("ERROR: ") && line.contains("ack_leases")).count();
-    assert!((1..=2).contains(&refusals), "{refusals}");
-}
-
-pub async fn an_extension_without_ack_leases_gets_the_older_statements(language: Language) {
-    let scene = Scene::new(language).await;
-    scene.session.run("ALTER FUNCTION queen.ack_leases RENAME TO hidden").await;
-    assert_gives_up_ack_leases(&scene, json!({})).await;
-}
-
-pub async fn a_login_without_ack_leases_sends_the_older_statements(language: Language) {
+pub async fn a_login_without_ack_leases_completes_each_lease_by_itself(language: Language) {
     let scene = Scene::new(language).await;
     let login = format!("without_ack_leases_{}", language.label().replace("::", "_"));
     scene.cluster.create_login(&login, &["queen_consumer"]);
     scene.session.run("REVOKE ALL ON FUNCTION queen.ack_leases FROM queen_consumer").await;
-    assert_gives_up_ack_leases(&scene, json!({"database": url(&scene, &login, scene.cluster.port())})).await;
-}
-
-pub async fn a_refusal_of_ack_leases_causes_no_warning(language: Language) {
-    handle_one_key(&Scene::new(language).await, json!({})).await;
+    let statements = Statements::record(&scene).await;
+    handle_one_key(&scene, json!({"database": url(&scene, &login, scene.cluster.port())})).await;
+    let log = statements.log();
+    let refusals = log.lines().filter(|line| line.contains("ERROR: ") && line.contains("ack_leases")).count();
+    // The pop tries the function once, and then the settlement does.
+    assert!((1..=2).contains(&refusals), "{refusals}");
 }

@@ -1,11 +1,10 @@
 //! What a case has: a database, jobs in it, workers, and their events.
 
 use crate::process::{Worker, tail, wait_for};
-use crate::router::{self, Route};
 use crate::{Language, processes};
 use queen_tests::relay::Relay;
 use queen_tests::session::{Session, quote};
-use queen_tests::{Cluster, SUPERUSER, defaults, shared_cluster};
+use queen_tests::{Cluster, shared_cluster};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::cell::{Cell, Ref, RefCell};
@@ -28,12 +27,12 @@ pub struct Event {
     pub pid: u32,
 }
 
-/// Returns a job of the type `task`, as an item of `push_batch`.
+/// Returns a job of the type `task`, as an item of `push_items`.
 pub fn task(id: &str, runs: &[&str]) -> Value {
     job("task", id, runs)
 }
 
-/// Returns a job in [`QUEUE`], as an item of `push_batch`.
+/// Returns a job in [`QUEUE`], as an item of `push_items`.
 pub fn job(name: &str, id: &str, runs: &[&str]) -> Value {
     json!({"queue": QUEUE, "transactionId": id, "payload": {"job_type": name, "payload": {"id": id, "runs": runs}}})
 }
@@ -50,8 +49,6 @@ pub struct Scene<'a> {
     pub database: String,
     pub session: Session,
     pub folder: PathBuf,
-    /// The server and the database of each shard, if `database` is a router.
-    shards: Vec<(&'a Cluster, String)>,
     events: RefCell<Vec<Event>>,
     /// How much of the file of events is in `events`.
     bytes_read: Cell<usize>,
@@ -59,70 +56,23 @@ pub struct Scene<'a> {
 
 impl<'a> Scene<'a> {
     pub async fn new(language: Language) -> Self {
-        match language.route {
-            Route::Direct | Route::Wide => Self::on(shared_cluster(), language).await,
-            Route::Router => Self::on(&router::CLUSTER, language).await,
-        }
+        Self::on(shared_cluster(), language).await
     }
 
     pub async fn on(cluster: &'a Cluster, language: Language) -> Self {
-        Self::create(cluster, cluster, language).await
-    }
-
-    /// Returns a scene with a router, in which the shard of [`QUEUE`] has this server to itself.
-    pub async fn with_shard_on(server: &'a Cluster, language: Language) -> Self {
-        Self::create(&router::CLUSTER, server, language).await
-    }
-
-    async fn create(cluster: &'a Cluster, second_server: &'a Cluster, language: Language) -> Self {
-        let database = match language.route {
-            Route::Direct | Route::Wide => cluster.fresh_database().await,
-            // Users choose the defaults only on the shards.
-            Route::Router => cluster.database_with_defaults(defaults::ORIGINAL),
-        };
-        let shards = match language.route {
-            Route::Direct | Route::Wide => Vec::new(),
-            Route::Router => router::set_up(cluster, &database, [cluster, second_server]),
-        };
+        let database = cluster.fresh_database().await;
         let folder = cluster.socket_dir().join(format!("workers-{database}"));
         std::fs::create_dir(&folder).unwrap();
         std::fs::write(folder.join("events"), "").unwrap();
         let session = Session::open(cluster, &database).await;
-        let scene = Self {
-            language,
-            cluster,
-            session,
-            database,
-            folder,
-            shards,
-            events: RefCell::default(),
-            bytes_read: Cell::new(0),
-        };
+        let scene =
+            Self { language, cluster, session, database, folder, events: RefCell::default(), bytes_read: Cell::new(0) };
         scene.create_login().await;
         scene
     }
 
-    pub async fn shard(&self, number: usize) -> Session {
-        Session::open(self.shards[number].0, &self.shards[number].1).await
-    }
-
-    /// Connects to the database whose tables hold [`QUEUE`].
-    pub async fn storage(&self) -> Session {
-        match self.language.route {
-            Route::Direct | Route::Wide => Session::open(self.cluster, &self.database).await,
-            Route::Router => self.shard(1).await,
-        }
-    }
-
-    /// Leaves the defaults that the case has pinned. A router leaves that to its shards.
-    pub async fn move_to_recommended_defaults(&self) {
-        let call = defaults::statement(defaults::of_run());
-        if self.shards.is_empty() {
-            self.session.run(&call).await;
-        }
-        for number in 0..self.shards.len() {
-            self.shard(number).await.run(&call).await;
-        }
+    pub async fn second_session(&self) -> Session {
+        Session::open(self.cluster, &self.database).await
     }
 
     /// Opens the session again, after a restart or on another server.
@@ -183,7 +133,7 @@ impl<'a> Scene<'a> {
 
     pub async fn push(&self, items: impl IntoIterator<Item = Value>) {
         let items = Value::from_iter(items).to_string();
-        self.session.run(&format!("SELECT queen.push_batch_json({})", quote(&items))).await;
+        self.session.run(&format!("SELECT queen.push_items({})", quote(&items))).await;
     }
 
     /// Lets the action `gate` end.
@@ -254,6 +204,13 @@ impl<'a> Scene<'a> {
         assert_eq!(self.dead_letters("concat(transaction_id, ': ', error)").await, [""; 0]);
     }
 
+    /// Returns the errors of the jobs of all queues that are in this state, or the reasons of their waits.
+    pub async fn errors_of_jobs(&self, state: &str) -> Vec<String> {
+        let jobs = format!(r#"json_array_elements(queen.list_jobs('{{"state": "{state}"}}') -> 'jobs')"#);
+        let rows = self.session.rows(&format!("SELECT job ->> 'error' FROM {jobs} job")).await;
+        rows.into_iter().flatten().flatten().collect()
+    }
+
     /// Sets options of [`QUEUE`].
     pub async fn configure(&self, options: Value) {
         self.session.run(&format!("SELECT queen.configure('{QUEUE}', '{options}')")).await;
@@ -278,11 +235,6 @@ impl Drop for Scene<'_> {
         if std::thread::panicking() {
             let events = std::fs::read_to_string(self.folder.join("events")).unwrap_or_default();
             eprintln!("--- last events\n{}", tail(&events));
-        } else if !self.shards.is_empty() {
-            // The databases of all cases would take gigabytes.
-            for (server, database) in [(self.cluster, self.database.clone())].iter().chain(&self.shards) {
-                server.try_psql(SUPERUSER, &format!("DROP DATABASE {database} WITH (FORCE)"));
-            }
         }
     }
 }

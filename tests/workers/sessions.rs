@@ -4,7 +4,7 @@ use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{OTHER_BACKENDS, Scene, task};
 use queen_tests::pgbouncer::PgBouncer;
-use queen_tests::{UNUSUAL_DEFAULTS, alter_database, defaults};
+use queen_tests::{UNUSUAL_DEFAULTS, alter_database};
 use serde_json::json;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -51,13 +51,13 @@ pub async fn sessions_may_have_unusual_formats_by_default(language: Language) {
 pub async fn six_workers_start_together_although_sessions_are_serializable(language: Language) {
     let scene = scene_with(language, &[SERIALIZABLE]).await;
     // The lock makes all of them set up the queues at the same moment.
-    let storage = scene.storage().await;
-    storage.run("BEGIN ISOLATION LEVEL READ COMMITTED; LOCK queen.queue").await;
+    let holder = scene.second_session().await;
+    holder.run("BEGIN ISOLATION LEVEL READ COMMITTED; LOCK queen.queue").await;
     let mut workers: Vec<_> = (0..6).map(|_| scene.worker(json!({"concurrency": 1}))).collect();
     let waiting = "SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
                     WHERE NOT granted AND datname = current_database()";
-    wait_for("six waiting workers", async || storage.number(waiting).await >= 6).await;
-    storage.run("COMMIT").await;
+    wait_for("six waiting workers", async || holder.number(waiting).await >= 6).await;
+    holder.run("COMMIT").await;
 
     scene.push((0..60).map(|n| task(&n.to_string(), &["gate"]))).await;
     let busy = || scene.all("start").iter().map(|one| one.pid).collect::<HashSet<_>>().len();
@@ -152,22 +152,15 @@ pub async fn the_first_line_of_the_log_says_what_a_worker_serves(language: Langu
     assert!(!log.contains("sesame"));
 }
 
-pub async fn the_log_names_the_defaults_that_apply(language: Language) {
-    defaults::pin_original("Without `use_defaults`");
+pub async fn a_worker_refuses_an_older_extension(language: Language) {
     let scene = Scene::new(language).await;
-    let assert_logged = async |expected: &str| {
-        let mut worker = scene.worker(json!({"until_empty": true}));
-        assert!(worker.exit().await.success());
-        let log = worker.log();
-        let lines: Vec<_> = log.lines().filter(|line| line.contains("the worker uses")).collect();
-        assert!(matches!(lines[..], [line] if line.contains("INFO") && line.contains(expected)), "{log}");
-    };
-    assert_logged("the original defaults, because this database has chosen none. queen.use_defaults").await;
-    scene.move_to_recommended_defaults().await;
-    let version = scene.session.one("SELECT queen.defaults() ->> 'version'").await;
-    assert_logged(&format!("the defaults {version}")).await;
-    scene.session.run("ALTER FUNCTION queen.defaults RENAME TO hidden").await;
-    assert_logged("the original defaults, because it cannot call queen.defaults").await;
+    scene.session.run("UPDATE pg_extension SET extversion = '0.8.0' WHERE extname = 'queen'").await;
+    for mut process in [scene.worker(json!({})), scene.subscriber(json!({}))] {
+        assert!(!process.exit().await.success());
+        let log = process.log();
+        assert!(log.contains("but the database has 0.8.0") && log.contains("ALTER EXTENSION queen UPDATE"), "{log}");
+    }
+    assert_eq!(scene.session.number("SELECT count(*) FROM queen.queue").await, 0);
 }
 
 /// Django's `assume_role` becomes this option, which PgBouncer refuses.

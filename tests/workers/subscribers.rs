@@ -1,10 +1,8 @@
 //! Subscribers: see `README.md`.
 
 use crate::process::{Worker, wait_for};
-use crate::router::Route;
 use crate::scene::{BRIEF_WAIT, QUEUE, Scene, job, with};
 use crate::{Language, PYTHON};
-use queen_tests::defaults;
 use queen_tests::session::quote;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -91,41 +89,21 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
     }
 }
 
-pub async fn waits_show_their_reasons_and_failures_their_keys(language: Language) {
-    defaults::pin_original("`logKeys`");
+pub async fn waits_show_their_reasons(language: Language) {
     let scene = Scene::new(language).await;
-    let key = format!("shop \"9\"\u{2028}{}", "é".repeat(150));
-    let end = format!("{}...\"", "é".repeat(91));
-    let has_key = |worker: &Worker| {
-        let log = worker.log();
-        assert!(!log.contains('\u{2028}') && !log.contains(&"é".repeat(92)), "{log}");
-        log.lines().any(|line| line.contains("no rate") && line.contains(r#"key="shop \"9\"\u"#) && line.contains(&end))
-    };
-    scene.publish(&key, "a1:fail").await;
-    let log = scene.subscribe_until_empty(json!({})).await;
-    assert!(log.contains("no rate") && !log.contains("shop"), "{log}");
-
-    scene.move_to_recommended_defaults().await;
-    scene.publish(&key, "a2:fail").await;
-    scene.publish("busy", "a3:defer").await;
-    let keyed = |item| with(item, json!({"queue": "passwords", "partition": key}));
-    scene
-        .push([
-            json!({"queue": QUEUE, "partition": "odd", "payload": {"type": "a"}}),
-            keyed(job("reset", "j", &["fail"])),
-            keyed(json!({"payload": {"job_type": "fax", "payload": {}}})),
-        ])
-        .await;
-    let (subscriber, worker) = (scene.subscriber(json!({})), scene.worker(json!({"queues": ["passwords"]})));
-    wait_for("the keys in the logs", async || has_key(&subscriber) && has_key(&worker)).await;
+    scene.publish("busy", "a1:defer").await;
+    let unfit = json!({"queue": QUEUE, "partition": "odd", "payload": {"type": "a"}});
+    scene.push([unfit, with(job("fax", "unknown", &[]), json!({"queue": "passwords"}))]).await;
+    let _processes = (scene.subscriber(json!({})), scene.worker(json!({"queues": ["passwords"]})));
+    let waiting = r#"json_array_elements(queen.list_jobs('{"state": "retrying"}') -> 'jobs') job"#;
     for reason in ["id`", "no handler"] {
         let listed =
-            format!("SELECT count(*) FROM queen.jobs('retrying') WHERE error ~ '{reason}' AND failed_at IS NULL");
+            format!("SELECT count(*) FROM {waiting} WHERE job ->> 'error' ~ '{reason}' AND job ->> 'failedAt' IS NULL");
         wait_for(reason, async || scene.session.number(&listed).await == 1).await;
     }
     // This pause is too short for a list to show it reliably.
-    let (storage, deferred) = (scene.storage().await, "SELECT count(*) FROM queen.wait_reason WHERE reason = 'closed'");
-    wait_for("the deferral", async || storage.number(deferred).await > 0).await;
+    let deferred = "SELECT count(*) FROM queen.wait_reason WHERE reason = 'closed'";
+    wait_for("the deferral", async || scene.session.number(deferred).await > 0).await;
 }
 
 pub async fn a_deferred_backlog_stays_in_batches(language: Language) {
@@ -184,13 +162,10 @@ pub async fn an_old_process_gives_no_event_of_a_new_type_back(language: Language
     scene.publish("two", "b2 a3 b4 a5").await;
     scene.publish("three", "a6").await;
     scene.event_in(&old, "done", "a6").await;
-    // A router waits and pops in different sessions, so there the old process must get the event, or it would spin.
-    let gives_back = matches!(language.route, Route::Router);
-    wait_for("the event to be given back", async || !gives_back || old.log().contains("no handler")).await;
     scene.open_gate();
     scene.settled().await;
     assert_eq!(scene.calls("done"), ["a6", "b1", "b2", "a3", "b4", "a5"]);
-    assert_eq!(old.log().contains("no handler"), gives_back, "{}", old.log());
+    assert!(!old.log().contains("no handler"), "{}", old.log());
 }
 
 pub async fn two_handlers_for_one_type_and_group_get_a_warning(language: Language) {
@@ -270,7 +245,7 @@ pub async fn a_rollout_that_adds_a_type_and_its_rollback_lose_no_event(language:
 
 pub async fn a_report_alone_tells_the_settings_of_a_subscriber(language: Language) {
     let scene = Scene::new(language).await;
-    let broker = scene.storage().await;
+    let broker = &scene.session;
     let mut subscriber = scene.subscriber(json!({"ordered": false, "ignore": ["b"]}));
     broker.wait_for("SELECT count(*) = 1 FROM queen.workers").await;
     let declared = broker.one("SELECT terms FROM queen.subscriber_claim WHERE worker = ''").await;

@@ -2,7 +2,6 @@
 
 use crate::Language;
 use crate::scene::{QUEUE, Scene, job, task, with};
-use queen_tests::defaults;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -14,8 +13,7 @@ fn lines(scene: &Scene<'_>, file: &str) -> Vec<Value> {
 pub async fn spans_keep_the_contract(language: Language) {
     let scene = Scene::new(language).await;
     scene.push([task("leaks", &["leak", "defer", "leak"]), task("repeats", &["again", "done"])]).await;
-    let mut worker =
-        scene.worker(json!({"trace": true, "link": true, "enqueue": ["stopped"], "attempts": 2, "grace": 0}));
+    let mut worker = scene.worker(json!({"trace": true, "enqueue": ["stopped"], "attempts": 2, "grace": 0}));
     scene.event("start", "stopped").await;
     crate::process::wait_for("the other jobs", async || scene.all("done").len() == 2 && scene.unsettled().await == 1)
         .await;
@@ -49,40 +47,28 @@ pub async fn spans_keep_the_contract(language: Language) {
     }
 }
 
-pub async fn the_defaults_decide_whether_a_job_for_later_begins_a_new_trace(language: Language) {
-    defaults::pin_original("`linkDelayedJobs`");
+pub async fn a_job_for_later_begins_a_new_trace(language: Language) {
     let scene = Scene::new(language).await;
-    let count_traces = async |id: &str, settings: Value| {
-        std::fs::write(scene.folder.join("spans"), "").unwrap();
-        let done = scene.all("done").len();
-        scene.push([task(id, &["again", "done"])]).await;
-        let mut worker = scene.worker(with(settings, json!({"trace": true})));
-        crate::process::wait_for("both jobs", async || scene.all("done").len() == done + 2).await;
-        worker.stop().await;
-        let attempts = lines(&scene, "spans").into_iter().filter(|span| span["name"] == format!("process {QUEUE}"));
-        BTreeSet::from_iter(attempts.map(|span| span["trace"].to_string())).len()
-    };
-    assert_eq!(count_traces("original", json!({})).await, 1);
-    assert_eq!(count_traces("chosen", json!({"link": true})).await, 2);
-    scene.move_to_recommended_defaults().await;
-    assert_eq!(count_traces("recommended", json!({})).await, 2);
+    // Producers with the libraries of 0.8.0 have stored this header.
+    let traceparent = format!("00-{}-{}-01", "a".repeat(32), "b".repeat(16));
+    let headers = json!({"headers": {"traceparent": traceparent, "x-new-trace": "by-defaults"}});
+    scene.push([with(task("repeats", &["again", "done"]), headers)]).await;
+    let mut worker = scene.worker(json!({"trace": true}));
+    crate::process::wait_for("both jobs", async || scene.all("done").len() == 2).await;
+    worker.stop().await;
+    let attempts = lines(&scene, "spans").into_iter().filter(|span| span["name"] == format!("process {QUEUE}"));
+    let traces = BTreeSet::from_iter(attempts.map(|span| span["trace"].to_string()));
+    assert!(traces.len() == 2 && traces.iter().all(|trace| !trace.contains(&"a".repeat(32))), "{traces:?}");
 }
 
-pub async fn the_defaults_also_hold_for_a_producer_without_a_worker(language: Language) {
-    defaults::pin_original("`linkDelayedJobs`");
+pub async fn a_job_for_later_begins_a_new_trace_also_if_no_worker_has_enqueued_it(language: Language) {
     let scene = Scene::new(language).await;
-    let count_traces = async |id: &str| {
-        std::fs::write(scene.folder.join("spans"), "").unwrap();
-        let mut worker = scene.worker(json!({"trace": true, "enqueue_for_later": id}));
-        scene.event("done", id).await;
-        worker.stop().await;
-        let is_of_job = |span: &Value| span["attributes"]["messaging.message.id"].is_string();
-        let spans = Vec::from_iter(lines(&scene, "spans").into_iter().filter(is_of_job));
-        (spans.len(), BTreeSet::from_iter(spans.iter().map(|span| span["trace"].to_string())).len())
-    };
-    assert_eq!(count_traces("original").await, (2, 1));
-    scene.move_to_recommended_defaults().await;
-    assert_eq!(count_traces("recommended").await, (2, 2));
+    let mut worker = scene.worker(json!({"trace": true, "enqueue_for_later": "later"}));
+    scene.event("done", "later").await;
+    worker.stop().await;
+    let is_of_job = |span: &Value| span["attributes"]["messaging.message.id"].is_string();
+    let spans = Vec::from_iter(lines(&scene, "spans").into_iter().filter(is_of_job));
+    assert_eq!((spans.len(), BTreeSet::from_iter(spans.iter().map(|span| span["trace"].to_string())).len()), (2, 2));
 }
 
 pub async fn each_dead_letter_is_one_report_with_a_trace_of_its_own(language: Language) {

@@ -2,7 +2,7 @@
 
 use crate::NODE;
 use libtest_mimic::Trial;
-use queen_tests::{defaults, shared_cluster};
+use queen_tests::shared_cluster;
 use std::path::Path;
 use std::process::Command;
 
@@ -18,7 +18,7 @@ pub fn trials() -> Vec<Trial> {
 fn run(name: &str) -> Result<(), String> {
     let cluster = shared_cluster();
     let (host, port) = (cluster.socket_dir().display(), cluster.port());
-    let database = cluster.database_with_defaults(defaults::of_run());
+    let database = cluster.fresh_database_blocking();
     let folder_of_node = Path::new(NODE).parent().unwrap().display();
     // A long run tells the story of the orders four times, and each waits for a lease.
     let limit = format!("--test-timeout={}", if name == "orders" && crate::is_long() { 2_400_000 } else { 600_000 });
@@ -27,7 +27,6 @@ fn run(name: &str) -> Result<(), String> {
         .current_dir(PACKAGE)
         .env("PATH", format!("{folder_of_node}:{}", std::env::var("PATH").unwrap_or_default()))
         .env("DATABASE_URL", format!("postgresql://postgres@/{database}?host={host}&port={port}"))
-        .env(defaults::VARIABLE, defaults::of_run())
         .output()
         .expect("this test needs Node.js: make typescript-packages");
     if output.status.success() {

@@ -3,7 +3,6 @@
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, job, task, with};
 use crate::{Language, PYTHON};
-use queen_tests::defaults;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -71,7 +70,6 @@ pub async fn the_probe_fails_until_a_pop_succeeds_even_in_a_paused_or_empty_queu
             ["jobs", "events"].map(|kind| format!("ALTER FUNCTION queen.{from}_{kind} RENAME TO {to}_{kind};"));
         scene.session.run(&statements.concat()).await;
     };
-    // As in an extension that is older than the library.
     rename_pops("pop", "hidden").await;
     let files = ["worker", "subscriber"].map(|name| scene.folder.join(name));
     let workers = [
@@ -109,34 +107,21 @@ pub async fn the_probe_passes_although_the_first_queue_cannot_be_read(language: 
     assert!(worker.log().contains(&format!("cannot read the queue `{QUEUE}`")));
 }
 
-pub async fn a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with_the_recommended_defaults(
-    language: Language,
-) {
-    let case = async |scene: Scene<'_>, is_recommended: bool| {
-        let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));
-        let _worker = scene.worker(json!({"database": url, "health_file": file, "concurrency": 1, "lease": 3}));
-        scene.push([job("thread", "long", &["block"])]).await;
-        scene.event("start", "long").await;
-        relay.cut_off();
-        for _ in 0..7 {
-            touched(&file).await;
-        }
-        relay.lead_to(scene.cluster);
-        relay.close_connections();
-        scene.session.wait_for("SELECT count(*) = 1 FROM queen.workers WHERE stuck = 1").await;
-        if is_recommended {
-            let age = || file.metadata().unwrap().modified().unwrap().elapsed().unwrap_or_default();
-            wait_for("an old health file", async || age() > Duration::from_secs(3)).await;
-        } else {
-            for _ in 0..3 {
-                touched(&file).await;
-            }
-        }
-    };
-    let recommended = Scene::new(language).await;
-    defaults::pin_original("`lostLeasesFailProbe`");
-    let original = Scene::new(language).await;
-    tokio::join!(case(original, false), case(recommended, true));
+pub async fn a_function_without_its_lease_is_stuck_and_fails_the_probe_once_the_database_is_back(language: Language) {
+    let scene = Scene::new(language).await;
+    let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));
+    let _worker = scene.worker(json!({"database": url, "health_file": file, "concurrency": 1, "lease": 3}));
+    scene.push([job("thread", "long", &["block"])]).await;
+    scene.event("start", "long").await;
+    relay.cut_off();
+    for _ in 0..7 {
+        touched(&file).await;
+    }
+    relay.lead_to(scene.cluster);
+    relay.close_connections();
+    scene.session.wait_for("SELECT count(*) = 1 FROM queen.workers WHERE stuck = 1").await;
+    let age = || file.metadata().unwrap().modified().unwrap().elapsed().unwrap_or_default();
+    wait_for("an old health file", async || age() > Duration::from_secs(3)).await;
 }
 
 pub async fn the_probe_passes_during_an_outage_of_the_database(language: Language) {

@@ -4,7 +4,7 @@ mod progress;
 mod shop;
 mod stalls;
 
-use crate::router::Route;
+use crate::rights::Role;
 use crate::{Language, trial};
 use libtest_mimic::Trial;
 
@@ -35,7 +35,7 @@ pub fn trials() -> Vec<Trial> {
             trials.push(trial(name, move || $module::$case($driver)));
         )*};
     }
-    for language in Language::on(Route::Direct) {
+    for language in Language::on(Role::Service) {
         for (number, driver) in drivers(language).enumerate() {
             add!(driver, if number == 0 { "short" } else { "long" };
                 progress::healthy_jobs_are_booked_once_beside_bad_ones_and_through_restarts,
@@ -43,8 +43,6 @@ pub fn trials() -> Vec<Trial> {
                 progress::a_pool_of_one_serves_handlers_that_change_their_role,
             );
             add!(driver, "long";
-                progress::with_older_defaults_only_lookups_can_stall,
-                stalls::with_older_defaults_the_log_names_an_exhausted_pool,
                 stalls::a_pool_that_cannot_connect_costs_no_attempt,
                 stalls::long_handlers_in_all_slots_raise_no_alarm,
             );
@@ -52,8 +50,7 @@ pub fn trials() -> Vec<Trial> {
                 add!(driver, "long";
                     progress::healthy_jobs_are_booked_once_behind_pgbouncer,
                     stalls::the_log_names_a_full_pooler,
-                    stalls::a_refused_login_fails_the_probe_only_with_the_recommended_defaults,
-                    stalls::with_older_defaults_a_lost_role_also_fails_the_probe,
+                    stalls::a_refused_login_fails_the_probe,
                 );
                 add!(driver, "short"; stalls::a_lost_role_fails_the_probe);
             }

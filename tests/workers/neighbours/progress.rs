@@ -4,15 +4,15 @@ use super::Driver;
 use super::shop::Shop;
 use crate::process::wait_for;
 use crate::scene::QUEUE;
+use queen_tests::Cluster;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
-use queen_tests::{Cluster, defaults};
 use serde_json::json;
 
 /// Books 100 jobs among 12 attempts that hang and 6 that wait for a lock, and 49 more while the hanging ones wake.
-async fn book_beside_bad_jobs(shop: &Shop<'_>, healthy_action: &str) -> Vec<String> {
+async fn book_beside_bad_jobs(shop: &Shop<'_>) -> Vec<String> {
     let hanging = shop.push_limited("hang", 6).await;
     shop.push_limited("lock", 3).await;
-    let mut ids = [shop.push("fork", 2).await, shop.push(healthy_action, 98).await].concat();
+    let mut ids = [shop.push("fork", 2).await, shop.push("lookup", 98).await].concat();
     shop.settled().await;
     assert_eq!(shop.dead_limited_jobs().await, 9);
     shop.holds_nothing().await;
@@ -27,22 +27,21 @@ async fn book_beside_bad_jobs(shop: &Shop<'_>, healthy_action: &str) -> Vec<Stri
         wait_for("the late handlers", async || shop.scene.all("late").len() == hung).await;
     }
     std::fs::write(shop.scene.folder.join("second gate"), "").unwrap();
-    ids.extend([open, shop.push(healthy_action, 47).await].concat());
+    ids.extend([open, shop.push("lookup", 47).await].concat());
     shop.settled().await;
     shop.assert_booked(&ids).await;
     shop.assert_first_attempts(&ids);
     ids
 }
 
-async fn book_through_restarts(driver: Driver, healthy_action: &str) {
+pub async fn healthy_jobs_are_booked_once_beside_bad_ones_and_through_restarts(driver: Driver) {
     let cluster = Cluster::start();
     let mut shop = Shop::new(&cluster, driver).await;
     let mut worker = shop.worker(json!({})).await;
-    let mut ids = book_beside_bad_jobs(&shop, healthy_action).await;
+    let mut ids = book_beside_bad_jobs(&shop).await;
     wait_for("the end of surplus sessions", async || shop.sessions("true").await <= shop.allowed_sessions()).await;
     let (left, most, allowed) = (shop.sessions("true").await, shop.most_sessions.get(), shop.allowed_sessions());
-    let defaults = defaults::current();
-    println!("{} with {defaults}: {left} sessions of {allowed}, and meanwhile at most {most}", driver.name);
+    println!("{}: {left} sessions of {allowed}, and meanwhile at most {most}", driver.name);
 
     // All connections of the pool are stale after this.
     cluster.stop_fast();
@@ -52,7 +51,7 @@ async fn book_through_restarts(driver: Driver, healthy_action: &str) {
     shop.settled().await;
     shop.assert_first_attempts(&ids);
 
-    let backlog = shop.push(healthy_action, 50).await;
+    let backlog = shop.push("lookup", 50).await;
     shop.scene.event("start", &backlog[0]).await;
     cluster.stop_fast();
     cluster.restart();
@@ -60,15 +59,6 @@ async fn book_through_restarts(driver: Driver, healthy_action: &str) {
     shop.settled().await;
     shop.assert_booked(&[ids, backlog].concat()).await;
     worker.stop().await;
-}
-
-pub async fn healthy_jobs_are_booked_once_beside_bad_ones_and_through_restarts(driver: Driver) {
-    book_through_restarts(driver, "lookup").await;
-}
-
-pub async fn with_older_defaults_only_lookups_can_stall(driver: Driver) {
-    defaults::pin("0.5", "`onceLeavesConnection`");
-    book_through_restarts(driver, "book").await;
 }
 
 pub async fn healthy_jobs_are_booked_once_behind_pgbouncer(driver: Driver) {
@@ -79,7 +69,7 @@ pub async fn healthy_jobs_are_booked_once_behind_pgbouncer(driver: Driver) {
     let database = shop.scene.url_at(&pooler.address);
     let mut worker =
         shop.worker(json!({"pool": shop.pool_at(&port.to_string()), "database": database, "has_pooler": true})).await;
-    book_beside_bad_jobs(&shop, "lookup").await;
+    book_beside_bad_jobs(&shop).await;
     wait_for("the end of surplus sessions", async || shop.sessions("true").await <= shop.allowed_sessions()).await;
     worker.stop().await;
 }

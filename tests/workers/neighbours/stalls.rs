@@ -4,8 +4,8 @@ use super::Driver;
 use super::shop::Shop;
 use crate::process::{Worker, wait_for};
 use crate::scene::with;
+use queen_tests::Cluster;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
-use queen_tests::{Cluster, defaults};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -41,7 +41,7 @@ async fn reported(shop: &Shop<'_>, [cause, _]: Words) {
     .await;
 }
 
-async fn exhaust(driver: Driver) {
+pub async fn the_log_names_an_exhausted_pool_of_unknown_size(driver: Driver) {
     let cluster = Cluster::start();
     let shop = Shop::new(&cluster, driver).await;
     let worker = shop.worker(json!({})).await;
@@ -51,15 +51,6 @@ async fn exhaust(driver: Driver) {
     if !worker.log().contains("If they also use that pool") {
         reported(&shop, EXHAUSTED).await;
     }
-}
-
-pub async fn with_older_defaults_the_log_names_an_exhausted_pool(driver: Driver) {
-    defaults::pin("0.5", "`onceLeavesConnection`");
-    exhaust(driver).await;
-}
-
-pub async fn the_log_names_an_exhausted_pool_of_unknown_size(driver: Driver) {
-    exhaust(driver).await;
 }
 
 pub async fn ended_attempts_free_a_pool_of_unknown_size_or_fail_the_probe(driver: Driver) {
@@ -102,12 +93,10 @@ pub async fn a_pool_that_cannot_connect_costs_no_attempt(driver: Driver) {
 
 pub async fn long_handlers_in_all_slots_raise_no_alarm(driver: Driver) {
     let cluster = Cluster::start();
-    let new = Shop::new(&cluster, driver).await;
-    defaults::pin("0.5", "`onceLeavesConnection`");
-    let old = Shop::new(&cluster, driver).await;
     // With the default pool, most jobs wait for a connection.
     let mut runs = Vec::new();
-    for (shop, pool_size) in [(new, None), (old, Some(17))] {
+    for pool_size in [None, Some(17)] {
+        let shop = Shop::new(&cluster, driver).await;
         let worker = shop.worker(json!({"pool_size": pool_size})).await;
         runs.push((shop.push("linger", 20).await, worker, shop));
     }
@@ -139,26 +128,17 @@ pub async fn the_log_names_a_full_pooler(driver: Driver) {
     worker_has_booked(&shop, &ids).await;
 }
 
-pub async fn a_refused_login_fails_the_probe_only_with_the_recommended_defaults(driver: Driver) {
+pub async fn a_refused_login_fails_the_probe(driver: Driver) {
     let cluster = Cluster::start();
-    let new = Shop::new(&cluster, driver).await;
-    defaults::pin("0.5", "`stallsFailProbe`");
-    let old = Shop::new(&cluster, driver).await;
-    let workers = [old.worker(json!({})).await, new.worker(json!({})).await];
-    let login = new.scene.login();
-    new.scene.session.run(&format!("ALTER ROLE {login} NOLOGIN")).await;
-    new.scene
-        .session
-        .run(&format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{login}'"))
-        .await;
-    for worker in &workers {
-        logged(driver, worker, LOGIN).await;
-    }
-    wait_for("a failing probe", async || !new.passes_probe()).await;
-    sleep(Duration::from_secs(20)).await;
-    wait_for("the probe with older defaults", async || old.passes_probe()).await;
-    new.scene.session.run(&format!("ALTER ROLE {login} LOGIN")).await;
-    wait_for("a passing probe", async || new.passes_probe()).await;
+    let shop = Shop::new(&cluster, driver).await;
+    let worker = shop.worker(json!({})).await;
+    let (session, login) = (&shop.scene.session, shop.scene.login());
+    session.run(&format!("ALTER ROLE {login} NOLOGIN")).await;
+    session.run(&format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{login}'")).await;
+    logged(driver, &worker, LOGIN).await;
+    wait_for("a failing probe", async || !shop.passes_probe()).await;
+    session.run(&format!("ALTER ROLE {login} LOGIN")).await;
+    wait_for("a passing probe", async || shop.passes_probe()).await;
 }
 
 pub async fn a_lost_role_fails_the_probe(driver: Driver) {
@@ -172,9 +152,4 @@ pub async fn a_lost_role_fails_the_probe(driver: Driver) {
     shop.scene.session.run(&format!("GRANT queen_service TO {}", shop.scene.login())).await;
     wait_for("a passing probe", async || shop.passes_probe()).await;
     worker_has_booked(&shop, &ids).await;
-}
-
-pub async fn with_older_defaults_a_lost_role_also_fails_the_probe(driver: Driver) {
-    defaults::pin("0.5", "`stallsFailProbe`");
-    a_lost_role_fails_the_probe(driver).await;
 }

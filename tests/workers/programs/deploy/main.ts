@@ -1,4 +1,4 @@
-// Two versions of an application, for "Deployments" in tests/workers/README.md. It uses only what the library 0.2.0 has.
+// Two versions of an application, for "Deployments" in tests/workers/README.md. It uses only what the previous release has.
 
 import { writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
