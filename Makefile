@@ -54,6 +54,7 @@ t: prerequisites ## run the tests of the layer L that have F in their name, N ti
 test-long: long-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
 	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh all
 	target/python/bin/python tests/databases/move.py
+	@$(MAKE) test-live-upgrade
 	SOAK_MINUTES=9 SOAK_RATE=500 benches/week/soak.sh
 	@$(MAKE) test-languages
 	@$(MAKE) test-rust-projects
@@ -67,12 +68,16 @@ test-install: package package-libraries ## install each part from its package an
 	tests/install/cargo-pgrx.sh
 	$(CARGO) test --locked --manifest-path tests/install/cloudnative-pg/Cargo.toml --target-dir target/cloudnative-pg
 
-.PHONY: test-citus test-images test-languages test-rust-projects test-arm64
+.PHONY: test-live-upgrade test-citus test-images test-languages test-rust-projects test-arm64
 test-images: prerequisites ## build the Dockerfiles with buildah, and deliver messages through the images; needs root
 	tests/install/dockerfiles.sh
 
 test-citus: prerequisites python-packages typescript-packages ## run the guide for Citus through crashes and a rebalancing; needs an installed Citus
 	@scripts/test-citus.sh
+
+test-live-upgrade: install python-packages typescript-packages ## upgrade from the last release under load, with its libraries and its sidecar
+	bash -c 'source scripts/test-layers.sh && build_layers libraries'
+	target/python/bin/python -uB tests/live_upgrade/run.py
 
 test-languages: install ## run the examples in Java and Go
 	tests/install/languages.sh

@@ -21,4 +21,3 @@ SELECT pg_catalog.pg_extension_config_dump('queen_shards.placement', '');
 
 -- A dump grants this function to queen_router. update.sql has the same definition.
 CREATE FUNCTION queen_shards.add_placement(tenants uuid[], queues text[], numbers int[]) RETURNS void LANGUAGE sql AS '';
-REVOKE ALL ON FUNCTION queen_shards.add_placement(uuid[], text[], int[]) FROM PUBLIC;

@@ -14,8 +14,7 @@ PYTHON_MODULES = {
     "queen_jobs": "",
     "queen_jobs.django": "",
     "queen_jobs.hooks": "",
-    "queen_jobs.testing": "capture Jobs CapturedJob CapturedEvent deliver adeliver use_transaction "
-    "convert_all_annotations",
+    "queen_jobs.testing": "capture Jobs CapturedJob CapturedEvent deliver adeliver use_transaction",
     "queen_jobs.opentelemetry": "instrument uninstrument",
     "queen_jobs.sentry": "instrument uninstrument",
 }
