@@ -72,7 +72,7 @@ def find_crate(crates: list[dict], name: str, version: str) -> Path:
         found = [file for file in found if file.stem.split("-")[-1].encode() in content]
     if len(found) != 1:
         sys.exit(
-            f"this library needs {name} {version}, but the tests use {len(found)} such crates: see docs/internals/test-runs.md#libraries-of-the-releases"
+            f"this library needs {name} {version}, but the tests use {len(found)} such crates: see docs/internals/test-runs.md#libraries-of-the-last-release"
         )
     return found[0]
 
