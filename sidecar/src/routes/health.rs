@@ -44,7 +44,7 @@ pub async fn health(State(app): State<Shared>) -> Response {
     if let Some(problem) = database.problem {
         body["error"] = problem.into();
     }
-    // Answer 200 all the same, because other queues work, and another sidecar would do no better.
+    // Answer 200 all the same, because most requests still work.
     if is_healthy {
         let problems: Vec<String> = key_problem(&app).await.into_iter().chain(database.warning).collect();
         if !problems.is_empty() {

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use queen_core::names;
 use serde_json::json;
 
-/// Without a time limit, so that only the last page is short.
-const LIST: Statement = "SELECT json_build_object('jobs', p -> 'jobs', 'next', p -> 'next')::text \
+/// Has no time limit, so that only the last page is short. This list shows no payloads.
+const LIST: Statement = "SELECT json_build_object('next', p -> 'next', 'jobs', ARRAY( \
+         SELECT j::jsonb - '{arguments, progress}'::text[] FROM json_array_elements(p -> 'jobs') j))::text \
      FROM queen.list_jobs(jsonb_strip_nulls(jsonb_build_object('state', $1::text, 'queue', $2::text, 'consumerGroup', $3::text)), \
                           $4, $5, 2147483647, $6) p";
 const COUNTS: Statement = "SELECT json_build_object('scheduled', c.scheduled, 'running', c.running, 'retrying', c.retrying, \
