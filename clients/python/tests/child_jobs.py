@@ -18,7 +18,7 @@ import psycopg
 from queen_jobs import Retry, Subscriber, current_job, hooks, job, once
 
 QUEUE, URL, FOLDER = os.environ["QUEUE"], os.environ["DATABASE_URL"], Path(os.environ["FOLDER"])
-ONE_ATTEMPT = Retry(attempts=1, first_pause=301)
+ONE_ATTEMPT = Retry(attempts=1, first_pause=3601)
 """Its pause causes a warning at import."""
 LEAKED: list[bytes] = []
 
