@@ -98,7 +98,7 @@ fn a_read_only_login_dumps_before_and_after_an_update_and_each_way_of_restoring_
         assert!(script_by("nightly", &source) == script_by(SUPERUSER, &source), "the two dumps differ");
         let dump = cluster.pg_dump(&source, &["-U", "nightly"]);
 
-        let with_queue = format!("{migrations} SELECT queen.configure('shop', '{{}}')");
+        let with_queue = format!("CREATE EXTENSION queen; {migrations} SELECT queen.configure('shop', '{{}}')");
         for (before, way) in [("", &["--jobs=2"][..]), (&with_queue, &["--clean", "--if-exists"])] {
             let copy = cluster.empty_database();
             cluster.psql(&copy, before);
