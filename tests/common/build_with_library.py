@@ -93,8 +93,6 @@ def build_rust(libraries: Path, source: Path, folder: Path) -> None:
 
     for name in ("queen-connect", "queen-jobs"):
         crate = libraries / "crates" / name
-        if not crate.exists():
-            continue
         manifest = tomllib.loads((crate / "Cargo.toml").read_text())
         for dependency, wanted in manifest["dependencies"].items():
             if isinstance(wanted, dict) and wanted.get("workspace"):

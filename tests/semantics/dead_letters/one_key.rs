@@ -93,7 +93,7 @@ async fn closed_dead_letters_are_exported_and_erased_after_their_partition_is_go
     }
     assert_eq!(db.rows("SELECT count(*) FROM queen.partition").await, "0");
     for (function, total) in [("list", "count(*)"), ("export", "count(*)"), ("failures", "sum(discarded)")] {
-        let query = format!("SELECT {total} FROM queen.dlq_{function}('q', status => 'all', partition => 'a')");
+        let query = format!("SELECT {total} FROM queen.dlq_{function}_v2('q', status => 'all', partition => 'a')");
         assert_eq!(db.rows(&query).await, "3", "{function}");
     }
     assert_eq!(db.rows("SELECT queen.erase('q', 'a', 'request') -> 'deadLetters'").await, "3");

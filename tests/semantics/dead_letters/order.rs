@@ -174,8 +174,7 @@ async fn a_replay_from_another_key_is_a_new_message() {
 #[queen_tests::on_ordered_engine]
 async fn an_ignored_event_and_the_replay_of_another_group_overtake_nothing() {
     let db = Db::new().await;
-    db.configure("q", r#"{"replayTo": "group"}"#).await;
-    let subscriber = r#"'q', 'g', '{"handlers": [{"types": ["Priced"]}]}'"#;
+    let subscriber = r#"'q', 'g', '{"handlers": [{"types": ["Priced"]}], "blockOnDeadLetter": false}'"#;
     db.run(&format!("SELECT queen.declare_events({subscriber})")).await;
     let publish = |name: &str| format!(r#"SELECT queen.push('q', '{{"type": "{name}"}}', 'p')"#);
     for name in ["Priced", "Viewed"] {

@@ -164,6 +164,7 @@ async fn a_seek_a_drop_and_an_erasure_count_unhandled_events() {
 async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
     let db = Db::new().await;
     db.run(&queen_tests::alter_database(&db.name, &[("queen.processed_message_days", "30")])).await;
+    db.run("SET queen.processed_message_days = 30").await;
     db.configure("q", r#"{"completedRetentionSeconds": 0, "replayTo": "all"}"#).await;
     publish(&db, "k", "a b").await;
     drain(&db, "g").await;
