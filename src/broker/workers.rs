@@ -127,7 +127,7 @@ pub fn keep_rate(tables: &Tables, key: Key<'_>, is_start: bool, limit: i32, seco
     let find_queue = || queue::find(tables, key.tenant, key.queue);
     // The version that a worker can replace.
     let current = || -> Result<Option<i64>> {
-        Ok(find_queue()?.map(|queue| version_in(&queue.setup.without_choices(&QueueOptions::default()))))
+        Ok(find_queue()?.map(|queue| version_in(&queue.setup.with_rate_of_workers(&queue.options))))
     };
     let kept = |status| Kept { status, again_in: claims::next_look(None, clock::now()) };
     let unless_overruled = |status| -> Result<Kept> {

@@ -94,6 +94,11 @@ impl Setup {
         }
     }
 
+    /// Returns options with the rate limit that a worker can replace. Older rows have that only in their options.
+    pub fn with_rate_of_workers(&self, options: &QueueOptions) -> QueueOptions {
+        if self.is_chosen(RATE_PERIOD) { self.without_choices(&QueueOptions::default()) } else { options.clone() }
+    }
+
     /// Gives a worker's rate limit its own period again, once no choice overrules it.
     pub fn restore_rate_period(&self, options: &mut QueueOptions) {
         if !self.is_chosen(RATE_PERIOD)
