@@ -68,7 +68,8 @@ async fn a_skipped_segment_causes_a_warning_and_is_retried_after_a_minute() {
     };
     let warning = psql_stderr(pop);
     assert!(warning.contains("WARNING"), "{warning}");
-    assert!(warning.contains("pops skip partition \"a\" of queue \"q\""), "{warning}");
+    let id = db.rows("SELECT partition_id FROM queen.partitions WHERE partition = 'a'").await;
+    assert!(warning.contains(&format!("pops skip partition {id} of queue \"q\"")), "{warning}");
     assert!(warning.contains("segment at offset 0"), "{warning}");
     assert_eq!(psql_stderr(pop), "", "the next pop does not retry it yet");
     assert_eq!(db.rows("CALL queen.wait('q', 'g', 0)").await, "f", "no message is available");
