@@ -30,7 +30,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, error, info, info_span, warn};
 
-/// A broker that halves deferred batches has made single events of the largest one by then.
 const DEFERRALS_BEFORE_WARNING: u32 = 20;
 
 const NO_CONNECTION: &str = "the pool of `once` has no working connection for it";

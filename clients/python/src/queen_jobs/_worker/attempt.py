@@ -38,7 +38,6 @@ ABANDON_TIME = 5.0
 THREAD_CHECK_INTERVAL = 0.05
 
 DEFERRALS_BEFORE_WARNING = 20
-"""A broker that halves deferred batches has made single events of the largest one by then."""
 
 
 class Host(Protocol):
