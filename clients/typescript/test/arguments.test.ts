@@ -186,10 +186,10 @@ test("a worker reads URLs and pairs with several hosts, and the options of a poo
   assert.deepEqual(read(new pg.Pool({ host: "db1", port: 1, password: "a 'b@", database: "shop" }).options), [both[0]]);
 });
 
-test("pauses double up to five minutes, and vary by a fifth", () => {
+test("pauses double up to an hour, and vary by a fifth", () => {
   assert.deepEqual(
     [1, 2, 3, 10, 5000].map((n) => new Retry({ jitter: 0 }).pause(n)),
-    [1, 2, 4, 300, 300],
+    [1, 2, 4, 512, 3600],
   );
   assert.equal(new Retry({ firstPause: "0s" }).pause(5000), 0);
   const pauses = Array.from({ length: 100 }, () => new Retry({}).pause(1));

@@ -49,7 +49,7 @@ test("runJob applies the schema, and passes on the result or the error", async (
     },
   );
   assert.equal(await runJob(task, "1"), 2);
-  await assert.rejects(runJob(task, "1", { attempt: 5 }), Fatal);
+  await assert.rejects(runJob(task, "1", { attempt: 13 }), Fatal);
   await assert.rejects(runJob(task, ""), PayloadError);
 });
 

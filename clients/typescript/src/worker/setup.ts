@@ -4,10 +4,11 @@ import { RETRY_PAUSE, sleep } from "../common/waiting.js";
 import { validate } from "../values/schema.js";
 import { explain, INSUFFICIENT_PRIVILEGE, missingGrant, throwWithAdvice } from "./connection/advice.js";
 import { type Connection, sqlState, UnavailableError } from "./connection/connection.js";
-import { VERSION } from "./heartbeat.js";
 import type { SchedulesAndRates } from "./schedules-and-rates.js";
 import type { Settings } from "./settings.js";
 import { CONFIGURE, DECLARE, DECLARE_EVENTS, EXTENSION_VERSION, JOB_SETUP, SCHEDULE } from "./statements.js";
+
+const MIN_EXTENSION_VERSION = "0.9";
 
 /** How long new queues keep finished jobs: a week. */
 const KEEP_SECONDS = 604_800;
@@ -38,10 +39,10 @@ function queueOptionsOf(settings: Settings): object {
 /** An older extension would run the jobs by other rules. If there is none, the next statement fails. */
 async function checkExtension(connection: Connection): Promise<void> {
   const installed = (await connection.fetch(EXTENSION_VERSION, [])).rows[0]?.[0];
-  const needed = VERSION.split(".", 2).join(".");
-  if (installed && installed.localeCompare(needed, "en", { numeric: true }) < 0) {
+  if (installed && installed.localeCompare(MIN_EXTENSION_VERSION, "en", { numeric: true }) < 0) {
     throw new Error(
-      `this library needs queen ${needed} or later, but the database has ${installed}. Run: ALTER EXTENSION queen UPDATE`,
+      `this library needs queen ${MIN_EXTENSION_VERSION} or later, but the database has ${installed}. ` +
+        "Run: ALTER EXTENSION queen UPDATE",
     );
   }
 }
