@@ -48,6 +48,7 @@ DECLARE
     outdated        text[] := '{}';    -- functions and views that cannot be replaced in place
     set_aside       oid[] := '{}';
     suffix          text;
+    dependents      text;
     changed_rights  jsonb;
     initial_rights  pg_init_privs[];
     initial_holders pg_shdepend[];
@@ -142,7 +143,10 @@ FOR item IN SELECT p.*, p.oid::regprocedure AS signature, left(p.proname, -lengt
         EXECUTE format('DROP ROUTINE %s', item.signature);
     EXCEPTION WHEN dependent_objects_still_exist THEN
         IF to_regproc('queen.' || quote_ident(item.successor)) IS NULL THEN
-            RAISE;
+            GET STACKED DIAGNOSTICS dependents = PG_EXCEPTION_DETAIL;
+            RAISE EXCEPTION 'queen cannot be updated, because queen.% is removed, and other objects depend on it', item.successor
+                  USING ERRCODE = 'dependent_objects_still_exist', DETAIL = replace(dependents, item.proname, item.successor),
+                        HINT = 'Let them call the successor that the changelog names, or drop them. Then repeat the command.';
         END IF;
         EXECUTE format('CREATE OR REPLACE FUNCTION queen.%I(%s) RETURNS %s LANGUAGE sql %s AS %L', item.proname,
                        pg_get_function_arguments(item.oid), pg_get_function_result(item.oid),

@@ -68,7 +68,9 @@ fn finds_callers() {
         ]
     );
     let refused = cluster.try_psql(&database, "ALTER EXTENSION queen UPDATE");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("other objects depend on"), "{refused:?}");
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(error.contains("is removed, and other objects depend on it") && error.contains(" old."), "{error}");
+    assert!(!error.contains("_0_8_0") && !error.contains("CASCADE"), "{error}");
 
     sql("DROP SCHEMA old CASCADE; ALTER EXTENSION queen UPDATE");
     sql("SELECT FROM new_letters, new_failures; SELECT new_export(); SELECT new_jobs(), add_job()");
