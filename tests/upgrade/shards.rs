@@ -70,7 +70,7 @@ fn assert_nothing_is_lost(database: &str) {
     assert_eq!(read("invoices", "audit"), "invoice-0 invoice-1 invoice-2 invoice-3 invoice-4");
     assert_eq!(read("refunds", "audit"), "unread");
     assert_eq!(sql("SELECT count(*) FROM queen.pop('invoices.dead', 'audit', 10)"), "1");
-    assert_eq!(sql("SELECT queue, timer_key, payload FROM queen.timers"), r#"invoices|remind|{"n": 5}"#);
+    assert_eq!(sql("SELECT payload FROM queen.timer('invoices', 'remind')"), r#"{"n": 5}"#);
     assert_eq!(read("invoices", "billing"), "", "the lease still holds the partition");
     assert_eq!(sql(&format!("SELECT queen.ack_lease('{lease}')")), "1");
     assert_eq!(read("invoices", "billing"), "invoice-3 invoice-4");
