@@ -20,7 +20,7 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
 
     return {
         async "an approver sees that a replay reaches only the group that has failed"(browser) {
-            const queue = await failedPayloads(['{"cents":1}'], { requireApproval: true })
+            const queue = await failedPayloads(['{"cents":1}'], { requireApproval: true, replayTo: "group" })
             const ledger = `pop/queue/${queue}?consumerGroup=ledger&subscriptionMode=all&autoAck=true`
             await call(ledger)
             const ada = await person(browser, PLANNER_TOKEN)

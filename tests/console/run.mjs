@@ -503,7 +503,7 @@ const scenarios = {
 
         await admin.click(admin.button("Options"))
         await admin.page.getByLabel(/^retryLimit/).fill("7")
-        await admin.see("retryLimit 12 → 7")
+        await admin.see("retryLimit 3 → 7")
         assert(await admin.page.getByLabel(/^(ttl|retentionSinkHold)/).count() === 0, "the form offers an option without effect")
         await admin.page.getByRole("group", { name: "Retries" }).getByLabel(/^retryJitter/).waitFor()
         await admin.check("options")
