@@ -47,7 +47,7 @@ request POST /api/v1/push '{"items":[{"queue":"mails","partition":"ada","transac
 expect "the same push again stores no second message" "201 duplicate" "$status $(field '{0,status}')"
 
 heading "Over HTTP: pop and acknowledge"
-request GET '/api/v1/pop/queue/mails?consumerGroup=smtp'
+request GET '/api/v1/pop/queue/mails?consumerGroup=smtp&subscriptionMode=all'
 expect "one message" "mail-1 1" "$(field '{messages,0,transactionId}') $(field '{messages,0,deliveryAttempt}')"
 acknowledge completed
 expect "acknowledged, and the lease is released" "true true" "$(field '{0,success}') $(field '{0,leaseReleased}')"
