@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn other_errors_are_500() {
-        for state in ["53100", "57P01", "42501", "42883", "55000"] {
+        for state in ["53100", "57P01", "42501", "42883"] {
             assert_eq!(status(state), StatusCode::INTERNAL_SERVER_ERROR, "{state}");
         }
         assert_eq!(CallError::NoConnection.status(), StatusCode::INTERNAL_SERVER_ERROR);

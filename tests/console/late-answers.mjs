@@ -41,7 +41,7 @@ export function lateAnswerScenarios({ address, assert, call, failedMessages, per
             await submitWithLateReload(ada, "Save 1 change", "/partitions")
             await ada.click(ada.button("Options"))
             assert((await page.getByLabel(/^retryLimit/).inputValue()) === "7", "the form shows the old options")
-            assert((await page.locator("#about-retryLimit").textContent()).endsWith("Default: 3."), "the form lacks the default")
+            assert((await page.locator("#about-retryLimit").textContent()).endsWith("If HTTP creates the queue: 3. Default: 12."), "the form lacks the default")
             await ada.click(ada.button("Back"))
 
             await ada.click(ada.button("Pause…"))

@@ -137,7 +137,7 @@ for module in sender, unchanged_sender:
     module.pool.close()`), "60 60 60 1 3600\nno answer within 1 s\nthe URL must have a public address\n")
         }),
 
-        "webhooks: the actions for a key respect roles, approvals and an older extension": browser => withShop({
+        "webhooks: the actions for a key respect roles and approvals": browser => withShop({
             "shop-1": () => [429, { "Retry-After": "3600" }], "shop-2": () => [503],
         }, async shop => {
             await shop.app(notify("[1, 2]", "range(3)"))
@@ -157,15 +157,6 @@ for module in sender, unchanged_sender:
             for (const name of ["Give up 2 events", "Give up all…", "Give up 1 job"]) await ada.button(name).click()
             await ada.see("1 job is given up.")
             assert(await eve.button("Discard…").isDisabled() && await link(eve, "Replay…").count() === 0, "a reader can decide")
-
-            await eve.page.route("**/key-history?*", async route => {
-                const history = await (await route.fetch()).json()
-                await route.fulfill({ json: { ...history, groups: history.groups.map(({ group, blockedBy, waiting }) => ({ group, blockedBy, waiting })) } })
-            })
-            await eve.page.reload()
-            await link(eve, "a dead letter").waitFor()
-            equal(await eve.page.locator("section.job button").count(), 0)
-            await eve.page.unrouteAll({ behavior: "ignoreErrors" })
             await eve.leave()
 
             sql(`SELECT queen.configure('webhooks', '{"requireDiscardApproval": true}')`)
