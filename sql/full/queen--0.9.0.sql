@@ -7473,7 +7473,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --
 -- Kinds for the server and the database, which only the default tenant gets:
 --
--- - queen_mq_defaults: queues have the defaults of Queen MQ, and nobody has called use_defaults. harm names the first ten.
+-- - queen_mq_defaults: queues were created with the defaults of Queen MQ, and nobody has called use_defaults. harm names the first ten.
 -- - not_preloaded: shared_preload_libraries does not begin with queen. Only citus may come before it.
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
@@ -7534,10 +7534,10 @@ BEGIN
     IF is_default_tenant THEN
         RETURN QUERY
         SELECT 'queen_mq_defaults', db,
-               format('These queues have the defaults of Queen MQ, as has each one that HTTP creates: %s. They keep every message, '
-                      'give up on a failing one within seconds, and a new group over HTTP skips what is stored. After the statement, '
-                      'new queues DELETE settled messages after 7 days, and copies of dead letters after 30. '
-                      'Existing queues keep their options, and have their own findings.',
+               format('These queues were created with the defaults of Queen MQ, like each one that HTTP creates: %s. Unless you change '
+                      'their options, they keep every message, and give up on a failing one within seconds. A new group over HTTP '
+                      'skips what is stored. After the statement, new queues DELETE settled messages after 7 days, and copies of dead '
+                      'letters after 30. Existing queues keep their options, and have their own findings.',
                       string_agg(quote_literal(q.name), ', ' ORDER BY q.name)),
                'SELECT queen.use_defaults();', false
           FROM (SELECT q.name FROM queen.queue q WHERE q.tenant = me AND queen.defaults(q.name) IS NULL ORDER BY q.name LIMIT 10) q
@@ -7823,7 +7823,7 @@ REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
 -- Arguments:
 --   queue  Queue name, or NULL. A queue that does not exist counts as one that HTTP creates now.
 -- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. It is the same in each
---         database. NULL if the queue has the defaults of Queen MQ.
+--         database. Only the libraries of 0.8.0 read the flags in worker. NULL if the queue has the defaults of Queen MQ.
 -- Errors: None.
 -- Example: SELECT queen.defaults() -> 'queue';
 -- Tables: queen.compatible_release, queen.queue (read).

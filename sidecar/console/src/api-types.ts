@@ -269,6 +269,9 @@ export interface Api {
             to?: unknown
             redacted?: unknown
         }
+        push: {
+            preset?: unknown
+        }
         popQueue: {
             batch?: unknown
             partitions?: unknown
