@@ -4109,7 +4109,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Inherits: jobs since 0.9.0
+-- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.list_jobs(
     filter jsonb,
     after text DEFAULT NULL,
@@ -5822,6 +5822,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 -- Tables: Those of queen.dlq_list_v2; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
+-- Inherits: dlq_export since 0.6.0
 -- Inherits: dlq_export since 0.9.0
 CREATE FUNCTION queen.dlq_export_v2(
     queue text DEFAULT NULL,
@@ -5934,6 +5935,7 @@ REVOKE ALL ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, t
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Inherits: dlq_list since 0.1.0
+-- Inherits: dlq_failures since 0.6.0
 -- Inherits: dlq_failures since 0.9.0
 CREATE FUNCTION queen.dlq_failures_v2(
     queue text DEFAULT NULL,
@@ -6138,6 +6140,7 @@ REVOKE ALL ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text,
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
+-- Inherits: dlq_list since 0.6.0
 -- Inherits: dlq_list since 0.9.0
 CREATE FUNCTION queen.dlq_list_v2(
     queue text DEFAULT NULL,

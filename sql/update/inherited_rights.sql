@@ -11,7 +11,9 @@ LOOP
             AND EXISTS (SELECT FROM queen.version_history v WHERE coalesce(v.updated_from, v.version) <> '0.3.0');
         -- These do what their source does, so they must not get around its revocation. The others serve several callers.
         is_substitute constant boolean := item.heir IN ('queen.push_items', 'queen.pop_each', 'queen.keep_schedule', 'queen.keep_rate',
-            'queen.dlq_list_v2', 'queen.dlq_failures_v2', 'queen.dlq_export_v2', 'queen.depths_with_keys', 'queen.list_jobs');
+            'queen.dlq_list_v2', 'queen.dlq_failures_v2', 'queen.dlq_export_v2', 'queen.depths_with_keys')
+            -- Those of 0.9.0 have existed before, with rights of their own.
+            AND item.since <> '0.9.0';
     BEGIN
         CONTINUE WHEN NOT is_new AND NOT was_missed;
         -- The heir does not exist yet. Of its two kinds of rights, the one that fits it is granted later.

@@ -53,3 +53,19 @@ fn no_substitute_gets_around_a_revocation() {
         assert_eq!(cluster.psql(&database, &both), "f|t", "{heir}");
     }
 }
+
+/// `list_jobs` shows payloads, which `jobs` did not. The other successors have had rights of their own.
+#[test]
+fn a_removed_function_passes_on_only_the_grants_that_show_nothing_more() {
+    let (cluster, database) = (shared_cluster(), database_of(shared_cluster(), "0.8.0"));
+    let (login, removed) = (format!("lister_{database}"), "FUNCTION queen.jobs, queen.dlq_list");
+    let changes = format!(
+        "CREATE ROLE {login}; GRANT EXECUTE ON {removed} TO {login}; REVOKE EXECUTE ON {removed} FROM queen_viewer"
+    );
+    cluster.psql(&database, &changes);
+    cluster.psql(&database, UPDATE);
+    for (role, rights) in [(&*login, "f|t"), ("queen_viewer", "t|t")] {
+        let may = |function| format!("has_function_privilege('{role}', 'queen.{function}'::regproc, 'EXECUTE')");
+        assert_eq!(cluster.psql(&database, &format!("SELECT {}, {}", may("list_jobs"), may("dlq_list_v2"))), rights);
+    }
+}

@@ -30,6 +30,7 @@
 -- Tables: Those of queen.dlq_list_v2; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
+-- Inherits: dlq_export since 0.6.0
 -- Inherits: dlq_export since 0.9.0
 CREATE FUNCTION queen.dlq_export_v2(
     queue text DEFAULT NULL,

@@ -26,6 +26,7 @@
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Inherits: dlq_list since 0.1.0
+-- Inherits: dlq_failures since 0.6.0
 -- Inherits: dlq_failures since 0.9.0
 CREATE FUNCTION queen.dlq_failures_v2(
     queue text DEFAULT NULL,

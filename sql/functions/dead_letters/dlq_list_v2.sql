@@ -24,6 +24,7 @@
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
+-- Inherits: dlq_list since 0.6.0
 -- Inherits: dlq_list since 0.9.0
 CREATE FUNCTION queen.dlq_list_v2(
     queue text DEFAULT NULL,

@@ -33,7 +33,7 @@
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
--- Inherits: jobs since 0.9.0
+-- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.list_jobs(
     filter jsonb,
     after text DEFAULT NULL,
