@@ -112,7 +112,8 @@ def check_unused_hold(db: Database) -> None:
     """The queue has the defaults 0.4, a retention and an idle time of a second, and three settled messages. Only an
     unused group holds them, which has read another partition by name."""
     with db.as_tenant(TENANT):
-        db.rows("""SELECT queen.configure('shop.held', '{"owner": "ops"}')""")
+        db.rows("""SELECT queen.configure('shop.held', '{"owner": "ops", "groupIdleSeconds": 1}')""")
         expect(3, held_after_idle_time(db))
-        db.rows("""SELECT queen.configure('shop.held', '{"groupIdleSeconds": 1}')""")
+        for seconds in (2, 1):
+            db.rows("SELECT queen.configure('shop.held', jsonb_build_object('groupIdleSeconds', %s::int))", seconds)
         expect(0, held_after_idle_time(db))

@@ -26,6 +26,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::settle::failed_attempt::FailedAttempt;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
+use queen_core::defaults::Preset;
 use queen_core::failure::classify::{Class, FailureReport, Rules, classify};
 use queen_core::failure::fingerprint::fingerprint;
 use queen_core::failure_text;
@@ -414,13 +415,16 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
 
 /// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the queue
 /// `source` encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and
-/// `redactionAllow`. It has the preset of `source`, so it deletes copies only if that deletes by default.
+/// `redactionAllow`. If `source` has the preset of Queen MQ, it gets the one that HTTP would give it.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
         return Ok(queue);
     }
-    let preset = source.setup.preset;
+    let preset = match source.setup.preset {
+        Preset::Recommended => Preset::Recommended,
+        Preset::QueenMq => http_preset::read(),
+    };
     let mut options = QueueOptions {
         encryption_enabled: secret,
         namespace: String::new(),

@@ -64,7 +64,7 @@ async fn the_idle_time_ends_all_holds() {
 }
 
 #[tokio::test]
-async fn a_stored_queue_of_the_defaults_0_4_keeps_unused_holds_until_the_idle_time_is_set_again() {
+async fn a_stored_queue_of_the_defaults_0_4_keeps_unused_holds_until_the_idle_time_changes() {
     for (defaults, held, stored) in [("0.4", "by_name:3 polled:3", "3"), ("0.5", "~", "0"), ("0.7", "~", "0")] {
         let db = shop(3).await;
         db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
@@ -72,12 +72,13 @@ async fn a_stored_queue_of_the_defaults_0_4_keeps_unused_holds_until_the_idle_ti
             json!({"setUpAs": null, "chosen": ["completedRetentionSeconds", "groupIdleSeconds"], "defaults": defaults});
         db.store_old_options("shop.orders", json!({"jobSetup": setup})).await;
         maintain_after(&db, 500).await;
-        for other_change in ["{}", r#"{"owner": "ada"}"#] {
+        for other_change in ["{}", r#"{"owner": "ada"}"#, r#"{"groupIdleSeconds": 1000}"#] {
             db.configure("shop.orders", other_change).await;
             maintain_after(&db, 5000).await;
             assert_eq!([db.rows(HELD).await, db.rows(STORED).await], [held, stored], "{defaults}, {other_change}");
         }
-        db.configure("shop.orders", r#"{"groupIdleSeconds": 1000}"#).await;
+        db.configure("shop.orders", r#"{"groupIdleSeconds": 999}"#).await;
+        maintain_after(&db, 500).await;
         maintain_after(&db, 5000).await;
         assert_eq!([db.rows(HELD).await, db.rows(STORED).await], ["~", "0"], "{defaults}");
     }

@@ -123,15 +123,17 @@ async fn a_replay_creates_a_queue_with_queen_mqs_preset_only_from_such_a_queue_a
 }
 
 #[tokio::test]
-async fn a_queue_for_copies_has_the_preset_of_its_source_and_no_namespace() {
-    for (source, retention) in [(Preset::Recommended, "2592000"), (Preset::QueenMq, "0")] {
+async fn a_queue_for_copies_has_queen_mqs_preset_only_like_its_source_and_never_a_namespace() {
+    for source in [Preset::Recommended, Preset::QueenMq] {
         for choice in [WITHDRAW, USE] {
+            let preset = if choice == USE { Preset::Recommended } else { source };
+            let retention = if preset == Preset::Recommended { "2592000" } else { "0" };
             let db = Db::new().await;
             db.create("q", source).await;
             db.configure("q", r#"{"deadLetterTo": ".dead"}"#).await;
             db.run(choice).await;
             push_and_file_dead_letter(&db, "g").await;
-            assert_eq!(preset_of(&db, "q.dead").await, source, "{choice}");
+            assert_eq!(preset_of(&db, "q.dead").await, preset, "{source:?}, {choice}");
             let others = db.options("q.dead", "namespace task retentionSeconds").await;
             assert_eq!(others, format!("||{retention}"), "{source:?}, {choice}");
         }

@@ -89,6 +89,15 @@ async fn a_queue_whose_limit_of_deliveries_has_kept_workers_from_setting_it_up_s
 }
 
 #[tokio::test]
+async fn such_a_queue_is_set_up_once_its_limit_is_reset() {
+    let db = Db::new().await;
+    db.create_old_queue("q", json!({"maxDeliveries": 50})).await;
+    db.configure("q", r#"{"maxDeliveries": null}"#).await;
+    db.run("SELECT queen.declare_jobs('q', 'g')").await;
+    assert_eq!(db.options("q", "parallel deadlines").await, "all|true");
+}
+
+#[tokio::test]
 async fn a_row_without_the_later_options_replays_to_all_groups() {
     let db = Db::new().await;
     db.create_old_queue("q", json!({})).await;

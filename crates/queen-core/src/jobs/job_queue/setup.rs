@@ -22,7 +22,7 @@ const RATE_PERIOD: &str = "ratePeriodSeconds";
 pub(super) enum SetUpAs {
     Parallel,
     Ordered,
-    /// Workers leave the queue as it is. Only the rows of older releases get this.
+    /// Workers leave the queue as it is, until `maxDeliveries` is reset. Only the rows of older releases get this.
     Unchanged,
 }
 
@@ -44,7 +44,7 @@ pub struct Setup {
     /// The preset with which the queue was created.
     pub preset: Preset,
     /// Whether `groupIdleSeconds` spares the holds of groups that have not come to a partition. That is so in the rows of the
-    /// defaults 0.4, until the option is set again.
+    /// defaults 0.4, until the option gets another value.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_unused_holds: bool,
 }
@@ -177,7 +177,10 @@ impl Setup {
                 setup.chosen.insert(name.clone());
             }
         }
-        setup.keeps_unused_holds &= mode == Mode::Merge && !changes.contains_key("groupIdleSeconds");
+        setup.keeps_unused_holds &= before.group_idle_seconds == after.group_idle_seconds;
+        if setup.set_up_as == Some(SetUpAs::Unchanged) && !setup.is_chosen("maxDeliveries") {
+            setup.set_up_as = None;
+        }
         setup.decided = setup.decided_after(self, &changes, before, after);
         setup
     }
