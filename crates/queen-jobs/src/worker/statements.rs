@@ -44,9 +44,8 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
   FROM queen.renew_leases(ARRAY(SELECT l::uuid FROM json_array_elements_text($1::json -> 'leases') l),
                           ($1::json ->> 'lease')::int) r";
 
-/// The release of this library. An older extension may have all the functions that a worker calls, and yet lack rules on
-/// which it relies.
-const MIN_EXTENSION_VERSION: &str = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
+/// An older extension may have all the functions that a worker calls, and yet lack rules on which it relies.
+const MIN_EXTENSION_VERSION: &str = "0.9";
 
 /// Returns the extension's version if it is older than the argument, which is no JSON.
 const OLDER_VERSION: &str = "\
