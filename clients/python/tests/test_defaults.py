@@ -157,3 +157,19 @@ async def test_a_worker_refuses_an_older_extension(own_database):
     worker = Worker(job("q", name="task")(lambda: None), until_empty=True)
     with pytest.raises(psycopg.NotSupportedError, match=r"needs queen 0\.9 or later.* 0\.8\.0.*EXTENSION queen UPDATE"):
         await worker.run_until(make_conninfo(URL, dbname=own_database.info.dbname), asyncio.sleep(60))
+
+
+async def test_an_attempt_sees_the_changed_members_of_a_subclass_of_retry(database, queue):
+    class Adjustable(Retry):
+        level = 0
+
+    retry, levels = Adjustable(), []
+
+    @job(queue, retry=retry)
+    async def note():
+        levels.append(current_job().retry.level)
+        retry.level += 1
+
+    note.enqueue_many(database, [{}] * 2)
+    await drain(database, Worker(note, concurrency=1))
+    assert levels == [0, 1]
