@@ -129,7 +129,7 @@ fn no_retention(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice>
                 the same name, unless queen.processed_message_days is set. The statement DELETES old messages that all groups \
                 of their partition have settled, so a new group cannot read them. To keep them on purpose, configure \
                 only completedRetentionSeconds, as 0.";
-    let seconds = seconds.max(recommended.completed_retention_seconds);
+    let seconds = seconds.max(recommended.completed_retention_seconds).max(queue.options.dedup_window_seconds);
     // A retentionSeconds that is turned off must not begin to delete unread messages.
     Some(advice(harm, json!({"retentionEnabled": true, "retentionSeconds": 0, "completedRetentionSeconds": seconds})))
 }

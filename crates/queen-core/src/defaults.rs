@@ -19,6 +19,9 @@ const UNKNOWN_JOBS_WAIT_SECONDS: i64 = 900;
 
 const SECONDS_PER_DAY: i32 = 86_400;
 
+/// How long the recommended preset, and a worker without a setting, keep a settled message.
+pub(crate) const KEEP_SETTLED_SECONDS: i32 = 7 * SECONDS_PER_DAY;
+
 /// The values with which a queue is created, and to which a reset returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,7 +45,7 @@ impl Preset {
             namespace,
             task,
             retention_enabled: true,
-            completed_retention_seconds: 7 * SECONDS_PER_DAY,
+            completed_retention_seconds: KEEP_SETTLED_SECONDS,
             retention_seconds: if has_copies { 30 * SECONDS_PER_DAY } else { 0 },
             retry_limit: 12,
             retry_backoff: Backoff::Exponential,

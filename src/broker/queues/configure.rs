@@ -38,6 +38,7 @@ pub fn configure(
         let mut options = defaults.merge_with_defaults(changes, mode, &defaults)?;
         let setup = setup.after_configure(changes, mode, &defaults, &options);
         setup.leave_room_for_retries(&mut options);
+        setup.leave_room_for_deduplication(&mut options);
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
@@ -66,6 +67,7 @@ pub fn configure(
     }
     let setup = setup.after_configure(changes, mode, &queue.options, &options);
     setup.leave_room_for_retries(&mut options);
+    setup.leave_room_for_deduplication(&mut options);
     setup.restore_rate_period(&mut options);
     if options != *queue.options {
         reserve::release_if_full();

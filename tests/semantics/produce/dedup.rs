@@ -240,3 +240,51 @@ async fn the_id_of_a_message_removed_by_retention_can_be_used_again() {
     assert_eq!(db.rows(PUSH_A).await, "queued");
     assert_eq!(db.offsets_listed_for("a").await, "1", "retention removed the old id with its segment");
 }
+
+const MONTH_WINDOW: &str = r#"{"dedupWindowSeconds": 2592000}"#;
+
+#[tokio::test]
+async fn the_default_retention_does_not_end_a_longer_window() {
+    let db = Db::new().await;
+    db.configure("q", MONTH_WINDOW).await;
+    db.push("q", "a").await;
+    db.run("SELECT queen.pop('q', auto_ack => true)").await;
+    for (days, status) in [(29, "duplicate"), (2, "queued")] {
+        db.run(&format!("SELECT pg_sleep({days} * 86400)")).await;
+        db.run("SELECT queen.maintain()").await;
+        assert_eq!(db.stored_ids("q").await == "a", status == "duplicate");
+        assert_eq!(db.rows(PUSH_A).await, status);
+    }
+}
+
+#[tokio::test]
+async fn a_long_window_raises_only_a_retention_that_is_a_default() {
+    let db = Db::new().await;
+    let window = format!("configure('q', '{MONTH_WINDOW}')");
+    let window_over_http = format!("configure_json('q', '{MONTH_WINDOW}')");
+    let worker = r#"declare_jobs('q', 'g', '{"keepSeconds": 604800}')"#;
+    for (calls, seconds) in [
+        (&["configure('q')", &window][..], "2592000"),
+        (&[&window_over_http, worker], "2592000"),
+        (&["configure_json('q', '{}')", worker, &window], "2592000"),
+        (&[&window_over_http], "0"),
+        (&[r#"configure('q', '{"dedupWindowSeconds": 86400}')"#], "604800"),
+        (&[r#"configure('q', '{"completedRetentionSeconds": 604800}')"#, &window], "604800"),
+        (&[&window, r#"declare_jobs('q', 'g', '{"setKeepSeconds": 60}')"#], "60"),
+    ] {
+        db.run("BEGIN").await;
+        for call in calls {
+            db.run(&format!("SELECT queen.{call}")).await;
+        }
+        assert_eq!(db.options("q", "completedRetentionSeconds").await, seconds, "{calls:?}");
+        db.run("ROLLBACK").await;
+    }
+}
+
+#[tokio::test]
+async fn the_retention_that_the_checkup_advises_keeps_the_window() {
+    let db = Db::new().await;
+    db.run(&format!("SELECT queen.configure_json('q', '{MONTH_WINDOW}')")).await;
+    db.run(&db.rows("SELECT statement FROM queen.checkup() WHERE kind = 'no_retention'").await).await;
+    assert_eq!(db.options("q", "completedRetentionSeconds").await, "2592000");
+}

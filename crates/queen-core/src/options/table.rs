@@ -94,8 +94,8 @@ queue_options! {
     /// [Encrypts](../guides/operate.md#encryption) new payloads.
     "encryptionEnabled" => encryption_enabled: bool = false, Flag, Storage, audit: Audit::Values;
 
-    /// How long a partition refuses a repeated transaction id, unless retention deletes the message sooner. 0 or less
-    /// turns deduplication off.
+    /// How long a partition refuses a repeated transaction id. A longer window raises the default of
+    /// `completedRetentionSeconds`, but a shorter retention that you set ends it early. 0 or less turns deduplication off.
     "dedupWindowSeconds" => dedup_window_seconds: i32 = 3600, Clamped(0..=i32::MAX), Delivery;
 
     /// Stored and shown, but without effect.

@@ -110,6 +110,7 @@ impl JobQueue<'_> {
             (false, true) => {}
         }
         notes.extend(settings.set_keep_seconds.and_then(|seconds| self.keep_finished(seconds)));
+        self.setup.leave_room_for_deduplication(&mut self.options);
         notes.extend(settings.dead_letter_to.as_ref().and_then(|target| self.copy_dead_letters_to(target)));
         notes.extend(self.options.conflicts("{}").into_iter().filter(|conflict| !known_conflicts.contains(conflict)));
         let mode = if is_parallel(self) && !settings.ordered { Mode::Parallel } else { Mode::Ordered };

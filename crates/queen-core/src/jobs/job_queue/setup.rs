@@ -4,7 +4,7 @@
 mod history;
 mod stored;
 
-use crate::defaults::Preset;
+use crate::defaults::{KEEP_SETTLED_SECONDS, Preset};
 use crate::options::{GroupOptions, Mode, Parallel, QueueOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -91,6 +91,14 @@ impl Setup {
         if options.max_deliveries > 0 && !self.is_chosen("maxDeliveries") {
             let needed = deliveries_for(options.retry_limit.saturating_add(1));
             options.max_deliveries = options.max_deliveries.max(needed);
+        }
+    }
+
+    /// Raises a retention that nobody has chosen to the deduplication window, because a partition recognises a duplicate only
+    /// while it has the original. A period below the default is a worker's explicit setting, and stays.
+    pub fn leave_room_for_deduplication(&self, options: &mut QueueOptions) {
+        if options.completed_retention_seconds >= KEEP_SETTLED_SECONDS && !self.is_chosen(KEEP_SECONDS) {
+            options.completed_retention_seconds = options.completed_retention_seconds.max(options.dedup_window_seconds);
         }
     }
 
