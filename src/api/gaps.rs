@@ -1,5 +1,6 @@
 //! The SQL functions with which plans and discards ask what groups will repeat or lack.
 
+use crate::broker::dead_letters::repair;
 use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::{self, Decisions, Replay};
 use crate::error::Result;
@@ -31,12 +32,16 @@ pub fn replay_gaps(call: &Call, args: ReplayArguments<'_>) -> Result<Datum> {
     let payload = args.repair.map(|Json(text)| text);
     let mut decisions = Decisions::default();
     for letter in args.ids.iter().filter_map(|&id| Source::find(&tables, id)) {
-        let record = payload.and_then(|_| dead_letter::find(tenant, letter.address.id));
+        if let Some(payload) = payload
+            && let Some(record) = dead_letter::find(tenant, letter.address.id)
+        {
+            repair::check_type(&tables, &record, payload, args.to_queue)?;
+        }
         let replay = Replay {
             queue: args.to_queue.unwrap_or(&letter.queue),
             partition: args.to_partition.unwrap_or(&letter.partition),
             audience: if group_queues.contains(&Some(letter.queue.as_str())) { ReplayTo::Group } else { ReplayTo::All },
-            repair: record.as_ref().zip(payload),
+            is_repair: payload.is_some(),
         };
         decisions.add_replay(&tables, &letter, replay);
     }

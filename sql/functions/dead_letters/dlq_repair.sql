@@ -16,8 +16,8 @@
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
 -- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
 -- Errors: QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
---         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer);
---         QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
+--         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
+--         or the failed group's subscribers ignore the event's type); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
 -- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the

@@ -7,6 +7,7 @@
 --   group_queues  The queues in which only the group that has failed gets a replay.
 --   repair        The corrected payload, or NULL.
 -- Result: A list of warnings.
+-- Errors: QN002 (the failed group ignores the type of the repair).
 -- Example: SELECT queen.replay_gaps('{}', NULL, NULL, NULL, NULL);
 -- Tables: queen.dead_letter_record, queen.subscription, queen.cursor, queen.trimmed, queen.event_type (read).
 -- Locks: None.

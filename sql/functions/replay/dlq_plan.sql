@@ -67,7 +67,7 @@
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
 --           later messages in `later`. Only the first 10000 dead letters are checked.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
---         contains "[REDACTED]"); QN003 (repair is too large);
+--         contains "[REDACTED]", or has a type that the failed group ignores); QN003 (repair is too large);
 --         QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event

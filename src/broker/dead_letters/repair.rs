@@ -11,16 +11,18 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::dead_letters::dead_letter_record::NOT_REDACTED;
+use crate::tables::dead_letters::dead_letter_record::{NOT_REDACTED, Record};
 use crate::tables::dead_letters::planned_repair::{self, KeptPayload, PlannedRepair};
 use crate::tables::dead_letters::replay_item::{self, Outcome};
 use crate::tables::dead_letters::{dead_letter, dlq_event, replay_plan};
+use crate::tables::groups::{event_type, subscription};
 use crate::tables::queues::queue;
+use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::payload::{check_json, indent};
 use queen_core::replay::replay_plan::{Plan, State, Step};
 use queen_core::secrets::redact::payload_hash;
 use queen_core::types::{DeadLetterId, PlanId};
-use queen_core::{id, limits};
+use queen_core::{id, limits, names};
 use serde_json::{Value, json};
 
 /// Longer payloads are not compared.
@@ -35,6 +37,29 @@ pub fn check_payload(payload: &str) -> Result<()> {
     }
     check_json(payload, settings::max_payload_bytes())?;
     limits::check_nesting("payload", payload)
+}
+
+/// Refuses a repair whose type the failed group ignores. It would close the dead letter, and no handler would get the event.
+pub fn check_type(tables: &Tables, record: &Record, payload: &str, to_queue: Option<&str>) -> Result<()> {
+    let stays = to_queue.is_none_or(|name| name == record.queue);
+    let Some(group) = subscription::find(tables, record.qid, &record.group).filter(|_| stays) else { return Ok(()) };
+    let types = event_type::of_group(tables, group.gid);
+    let own = group.own_options();
+    let headers = record.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
+    let is_ignored =
+        |name: String| own.ignored_types.contains(&name) || !(types.contains(&name) || types.contains(ALL_TYPES));
+    if types.is_empty() || !type_of(payload, headers, &own.type_at).is_some_and(is_ignored) {
+        return Ok(());
+    }
+    // The type is a part of the payload, and so must stay out of logs.
+    let message = format!(
+        "the group \"{}\" has no handler for the type of the repaired event, and would ignore it",
+        names::cut(&record.group, 64)
+    );
+    Err(error(ErrorKind::InvalidPayload, message).with_hint(
+        "Correct the type, or first start a subscriber that handles it. If the event is not for this group, discard the \
+         dead letter, and publish a new event.",
+    ))
 }
 
 /// Replays a dead letter with this payload, and completes the plan in which that was approved, if there is one.
@@ -88,6 +113,7 @@ fn push(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>, 
         let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
         return Err(error(ErrorKind::DeadLetterNotFound, message));
     };
+    check_type(&Tables::default(), &record, payload, to.queue)?;
     let warning = order::warning(&record, to)?;
     let replayed = replay_and_keep(&record, to, Some(payload))?
         .ok_or_else(|| error(ErrorKind::Internal, "the repaired message was not appended"))?;

@@ -92,8 +92,7 @@ impl Replayed {
     /// Counts what the groups repeat or lack because of this replay.
     pub fn add_to(&self, tables: &Tables, decisions: &mut Decisions, record: &Record, repaired: Option<&str>) {
         let audience = if self.only_for.is_some() { ReplayTo::Group } else { ReplayTo::All };
-        let repair = repaired.map(|payload| (record, payload));
-        let replay = Replay { queue: &self.queue, partition: &self.partition, audience, repair };
+        let replay = Replay { queue: &self.queue, partition: &self.partition, audience, is_repair: repaired.is_some() };
         decisions.add_replay(tables, &Source::of(record), replay);
     }
 

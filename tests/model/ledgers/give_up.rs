@@ -91,7 +91,7 @@ impl Play {
             self.call(&format!("dlq_discard('{{{id}}}', 'obsolete', 'a note')"));
             None
         } else {
-            let payload = self.new_payload(key);
+            let payload = self.new_repair(key);
             let answer = self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected')"));
             ensure!(answer["warning"].is_null(), "order: the repair returns {answer}");
             Some(event_of(&payload, answer["offset"].number()))

@@ -181,6 +181,15 @@ impl Play {
         json!({"n": self.last_number, "key": key, "type": self.random.pick(&["a", "a", "b", "b", "b", "ignored"])})
     }
 
+    /// A repair must have a type that the groups handle.
+    fn new_repair(&mut self, key: &str) -> Value {
+        let mut payload = self.new_payload(key);
+        if payload["type"] == "ignored" {
+            payload["type"] = "a".into();
+        }
+        payload
+    }
+
     fn push(&mut self) {
         let key = KEYS[self.random.weighted(&[4, 3, 1])];
         self.push_to(key);

@@ -84,7 +84,12 @@ impl Play {
                 blocking.iter().for_each(|dead| self.add_replay(name, dead, false));
             }
             3..=6 => {
-                let payload = self.new_payload(key);
+                self.execute(&format!(
+                    r#"DO $$ BEGIN PERFORM queen.dlq_repair('{id}', '{{"type": "ignored"}}', 'a typo');
+                                   RAISE 'lost: a repair of an ignored type closes its dead letter';
+                       EXCEPTION WHEN SQLSTATE 'QN002' THEN END $$"#
+                ));
+                let payload = self.new_repair(key);
                 let answer = self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected')"));
                 let has_rebuild = name == LEDGER && self.groups.contains_key(EARLY_REBUILD);
                 ensure!(

@@ -157,7 +157,7 @@ impl Play {
         self.call(&format!(r#"fail_once('{lease}', '{{{ids}}}', '{{"error": "early"}}')"#));
         while !dead.is_empty() {
             let (key, place, offset) = dead.swap_remove(self.random.below(dead.len()));
-            let payload = self.new_payload(key);
+            let payload = self.new_repair(key);
             let answer = self.call(&format!(
                 r#"dlq_repair(id, '{payload}', 'corrected') FROM queen.dlq('q', '{name}', max_rows => 1000)
                     WHERE (partition, "offset") = ('{key}', {offset})"#

@@ -5,14 +5,11 @@ use super::{marks, the_group_if_known};
 use crate::broker::position::blocked;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dead_letter_state::{self, Address, Source};
 use crate::tables::dead_letters::substitute::Substitutes;
-use crate::tables::groups::event_type;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
-use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
 use queen_core::types::{DeadLetterId, Offset, QueueNo, Timestamp};
 use std::cell::LazyCell;
@@ -33,8 +30,7 @@ pub struct Replay<'a> {
     pub queue: &'a str,
     pub partition: &'a str,
     pub audience: ReplayTo,
-    /// The dead letter with its corrected payload.
-    pub repair: Option<(&'a Record, &'a str)>,
+    pub is_repair: bool,
 }
 
 /// Adds up the decisions of one call, so that each group gets one warning of each kind.
@@ -54,23 +50,14 @@ struct Tally {
     unfollowed: i64,
     /// The replays of other groups that are older than its marks.
     forgotten: i64,
-    ignores_repair: bool,
 }
 
 impl Tally {
     fn new(group: Subscription) -> Self {
-        Tally {
-            group,
-            marks_since: None,
-            deleted_followers: 0,
-            keys_with_gap: 0,
-            unfollowed: 0,
-            forgotten: 0,
-            ignores_repair: false,
-        }
+        Tally { group, marks_since: None, deleted_followers: 0, keys_with_gap: 0, unfollowed: 0, forgotten: 0 }
     }
 
-    fn warnings(&self, queue: &Queue) -> [Option<String>; 4] {
+    fn warnings(&self, queue: &Queue) -> [Option<String>; 3] {
         let Tally { deleted_followers, keys_with_gap, unfollowed, forgotten, .. } = *self;
         let subject = the_group_if_known(&queue.name, &self.group.name);
         [
@@ -87,10 +74,6 @@ impl Tally {
                 )
             }),
             (forgotten > 0).then(|| marks::warning(&subject, forgotten)),
-            // The type is a part of the payload, and so must stay out of logs.
-            self.ignores_repair.then(|| {
-                format!("{subject} has no handler for the type of the repaired event, so it ignores the repair and goes on")
-            }),
         ]
     }
 }
@@ -122,13 +105,10 @@ impl Decisions {
     /// Counts a replay or a repair, with its closing.
     pub fn add_replay(&mut self, tables: &Tables, letter: &Source, replay: Replay<'_>) {
         let stays = replay.queue == letter.queue;
-        let is_same = stays && replay.partition == letter.partition && replay.repair.is_none();
+        let is_same = stays && replay.partition == letter.partition && !replay.is_repair;
         self.add_closing(tables, &letter.address, if is_same { InPlace::Original } else { InPlace::Other });
         if stays && replay.audience == ReplayTo::All {
             self.add_replay_to_all(tables, &letter.address, letter.enqueued_at);
-        }
-        if let Some((record, payload)) = replay.repair.filter(|_| stays) {
-            self.add_repair(tables, record, payload);
         }
         self.expiries.add(tables, letter, replay.queue, replay.audience);
     }
@@ -142,18 +122,6 @@ impl Decisions {
             let since = *tally.marks_since.get_or_insert_with(|| forgotten.kept_since(tables, &tally.group.name));
             tally.forgotten += i64::from(stored_at < since);
         }
-    }
-
-    /// Checks the type of a repair that stays in its queue.
-    fn add_repair(&mut self, tables: &Tables, record: &Record, payload: &str) {
-        let Some((_, tallies)) = self.of_queue(tables, record.qid) else { return };
-        let Some(tally) = tallies.iter_mut().find(|one| one.group.name == record.group) else { return };
-        let types = event_type::of_group(tables, tally.group.gid);
-        let own = tally.group.own_options();
-        let headers = record.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
-        let is_ignored =
-            |name: String| own.ignored_types.contains(&name) || !(types.contains(&name) || types.contains(ALL_TYPES));
-        tally.ignores_repair |= !types.is_empty() && type_of(payload, headers, &own.type_at).is_some_and(is_ignored);
     }
 
     pub fn warnings(&self) -> Vec<String> {

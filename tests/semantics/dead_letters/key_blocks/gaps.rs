@@ -213,14 +213,34 @@ async fn whatever_frees_a_key_counts_its_deleted_followers() {
 }
 
 #[tokio::test]
-async fn a_decision_warns_of_an_ignored_repair_and_of_a_rebuild_that_has_begun() {
+async fn a_repair_that_its_group_would_ignore_is_refused() {
+    let db = Db::new().await;
+    start_blocked(&db, "{}").await;
+    declare(&db, "g", json!({})).await;
+    let typo = r#"'{"type": "typo"}'"#;
+    for call in [
+        format!("dlq_repair(id, {typo}, 'why')"),
+        format!("dlq_repair(id, {typo}, 'why', 'q', 'other key')"),
+        format!("dlq_plan('why', 'how', ARRAY[id], repair => {typo})"),
+        format!("dlq_plan('why', 'how', ARRAY[id], repair => {typo}, dry_run => true)"),
+    ] {
+        let (code, message) = db.error(&format!("SELECT queen.{call} FROM queen.dlq('q', 'g')")).await;
+        assert!(code == "QN002" && message.contains("no handler") && !message.contains("typo"), "{call}: {message}");
+    }
+    assert_eq!(db.rows("SELECT status FROM queen.dlq('q', 'g')").await, "pending");
+    assert_warns(&db, &format!("SELECT queen.dlq_repair(id, {typo}, 'why', 'elsewhere') FROM queen.dlq('q', 'g')"), "");
+    db.run(&repair("A")).await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('q', 'g')").await, "0");
+}
+
+#[tokio::test]
+async fn a_decision_warns_of_a_rebuild_that_has_begun() {
     let db = Db::new().await;
     start_blocked(&db, "{}").await;
     declare(&db, "g", json!({})).await;
     let repairs = [repair("A"), plan(r#", repair => '{"type": "t"}'"#)];
     for sql in &repairs {
         assert_warns(&db, sql, "");
-        assert_warns(&db, &sql.replace(r#""t""#, r#""typo""#), "ignores the repair");
     }
     declare(&db, "r", json!({"rebuildOf": "g"})).await;
     for sql in repairs.iter().chain(&discards("test")) {
