@@ -39,7 +39,7 @@ fn allowed_search<'a>(tables: &'a Tables, filter: &'a JobFilter, is_redacted: bo
         if !LiveState::ALL.into_iter().all(|state| filter.has_state(state)) {
             return Err(refusal);
         }
-        search.hides_timers = true;
+        search.timer_refusal = Some(refusal);
     }
     Ok(search)
 }

@@ -20,7 +20,7 @@
 --         - ordered: it is in an ordered partition.
 --         - noGroup: none of the queue's groups reads its partition.
 -- Errors: Those of list_jobs; 22023 (no queue, an unknown group, or dry_run or redacted is NULL); 22007 (a time that can be
---         read in two ways).
+--         read in two ways); 42501 (the filter includes scheduled jobs, the queue has some, and a service lacks push).
 -- Example: SELECT queen.cancel_jobs('{"queue": "emails", "job": "send_newsletter"}', reason => 'wrong link');
 -- Tables: Those of cancel.
 -- Locks: The changed jobs and their batches, until the transaction ends. Pops of a partition wait while the call writes there.

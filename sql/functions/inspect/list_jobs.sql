@@ -28,7 +28,7 @@
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
---         segment); QN012 (unknown segment format).
+--         segment); QN012 (unknown segment format); QN010 (job or text must read a payload whose key is missing or invalid).
 -- Example: SELECT queen.list_jobs('{"queue": "emails", "text": "ada@example.com"}');
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.

@@ -113,10 +113,33 @@ async fn scheduled_jobs_need_push() {
     scene.admin("SELECT queen.push('q', '1', delay => '1 day'), queen.grant('manage', 'q', '<role>')").await;
     let calls =
         r#"SELECT queen.count_jobs('{"queue": "q"}') -> 'total', queen.cancel_jobs('{"queue": "q"}') -> 'changed'"#;
-    assert_eq!(scene.allowed(calls).await, "0|0");
+    assert_eq!(scene.allowed(r#"SELECT queen.count_jobs('{"queue": "q"}') -> 'total'"#).await, "0");
     let refusal = scene.refused(r#"SELECT queen.list_jobs('{"queue": "q", "state": "scheduled"}')"#).await;
     scene.admin(refusal.hint().expect("a hint")).await;
     assert_eq!(scene.allowed(calls).await, "1|1");
+}
+
+#[tokio::test]
+async fn a_cancel_leaves_scheduled_jobs_only_if_its_filter_says_so() {
+    let scene = Scene::new().await;
+    let push = "SELECT queen.push('q', '1')";
+    scene.admin(&format!("{push}, queen.grant('manage', 'q', '<role>')")).await;
+    let cancel = |more: &str| format!(r#"SELECT queen.cancel_jobs('{{"queue": "q"{more}}}') -> 'changed'"#);
+    assert_eq!(scene.allowed(&cancel("")).await, "1");
+
+    scene.admin(&format!("{push}, queen.push('q', '2', delay => '1 day')")).await;
+    let refusal = scene.refused(&cancel("")).await;
+    assert!(refusal.message().contains("name the other states"), "{refusal}");
+    assert_eq!(scene.allowed(&cancel(r#", "state": ["waiting", "running", "retrying"]"#)).await, "1");
+    scene.admin(refusal.hint().expect("a hint")).await;
+    assert_eq!(scene.allowed(&cancel("")).await, "1");
+}
+
+#[tokio::test]
+async fn a_cancel_for_one_of_several_groups_needs_no_right_to_scheduled_jobs() {
+    let scene = failed_keys(r#"{"parallel": "all"}"#).await;
+    scene.admin("SELECT queen.push('q', '2', delay => '1 day')").await;
+    assert_eq!(scene.allowed(&format!("SELECT queen.cancel_jobs('{{{OWN}}}') -> 'changed'")).await, "2");
 }
 
 #[tokio::test]

@@ -182,7 +182,9 @@ async fn neither_a_search_nor_its_audit_event_reveals_hidden_text() {
         assert_eq!(call(&db, "count_jobs", filter(), redacted).await["total"], visible);
         assert_eq!(call(&db, "cancel_jobs", filter(), ", true, redacted => true").await["matched"], visible);
         // A session without the key must not match the envelope.
-        assert_eq!(act(&db.session().await, "cancel_jobs", json!({"text": "encrypted"})).await, json!([0, {}]));
+        let by_envelope = r#"SELECT queen.cancel_jobs('{"queue": "q", "text": "encrypted"}') -> 'matched'"#;
+        let expected = if options.contains("encryptionEnabled") { Err("QN010".into()) } else { Ok("0".into()) };
+        assert_eq!(db.session().await.try_rows(by_envelope).await, expected);
         assert_eq!(act(&db, "cancel_jobs", filter()).await, json!([2, {}]));
         assert_eq!(
             db.rows("SELECT detail #>> '{filter,text}' FROM queen.dlq_event ORDER BY seq DESC LIMIT 1").await,

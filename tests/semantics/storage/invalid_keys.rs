@@ -76,6 +76,21 @@ async fn no_dead_letter_is_made_without_the_keys_that_it_needs() {
 }
 
 #[tokio::test]
+async fn a_filter_for_jobs_leaves_out_no_payload_whose_key_is_missing() {
+    let db = database(r#"{"encryptionEnabled": true, "parallel": "all"}"#).await;
+    let by_text = r#"'{"queue": "q", "text": "0"}'"#;
+    write_keys(&db, key("new", "2"));
+    for function in ["list_jobs", "count_jobs", "cancel_jobs", "run_jobs_now", "fail_jobs"] {
+        assert_eq!(db.sqlstate(&format!("SELECT queen.{function}({by_text})")).await, "QN010", "{function}");
+    }
+    let without_payload = r#"SELECT json_array_length(queen.list_jobs('{"queue": "q"}') -> 'jobs'),
+                                    queen.cancel_jobs('{"queue": "q"}', dry_run => true) -> 'changed'"#;
+    assert_eq!(db.rows(without_payload).await, "1|1");
+    mend_keys(&db);
+    assert_eq!(db.rows(&format!("SELECT queen.cancel_jobs({by_text}) -> 'changed'")).await, "1");
+}
+
+#[tokio::test]
 async fn replays_and_filters_wait_for_valid_keys() {
     let db = database(r#"{"encryptionEnabled": true}"#).await;
     let id = crate::support::file_dead_letter(&db, "g").await;

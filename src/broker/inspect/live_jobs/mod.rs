@@ -7,7 +7,7 @@ use super::message_redaction::redacted;
 use super::received::{self, Span};
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::broker::storage::encryption::Opener;
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
@@ -37,13 +37,12 @@ pub struct Search<'a> {
     /// In the order of their keys.
     pub queues: Vec<Queue>,
     pub has_met_encryption: Cell<bool>,
-    /// Whether the caller lacks the right to scheduled jobs.
-    pub hides_timers: bool,
+    /// The error that names the missing permission, if the caller may not see scheduled jobs.
+    pub timer_refusal: Option<Error>,
     is_redacted: bool,
     /// Whether the caller needs the content of messages even if the filter does not.
     is_list: bool,
     opener: Opener,
-    has_warned: Cell<bool>,
 }
 
 /// A group in a partition, or a partition that no group reads.
@@ -74,18 +73,16 @@ impl<'a> Search<'a> {
             None => queue::of_tenant(tables, tenant)?,
         };
         queues.sort_unstable_by_key(|queue| queue.qid);
-        let (opener, (has_met_encryption, has_warned)) = (Opener::new(), Default::default());
         Ok(Self {
             tables,
             tenant,
             filter,
             queues,
-            has_met_encryption,
-            hides_timers: false,
+            has_met_encryption: Cell::new(false),
+            timer_refusal: None,
             is_redacted,
             is_list: false,
-            opener,
-            has_warned,
+            opener: Opener::new(),
         })
     }
 
@@ -218,7 +215,7 @@ impl<'a> Search<'a> {
         while filter.has_state(LiveState::Scheduled) && filter.up_to_offset.is_none() {
             let page = timer_selection::page(filter.queue.as_deref(), after, limit);
             let Some(last) = page.last() else { break };
-            if self.hides_timers {
+            if self.timer_refusal.is_some() {
                 report::warning!(
                     "scheduled jobs are left out, because they need the permission push; name other states in the filter"
                 );
@@ -239,6 +236,22 @@ impl<'a> Search<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Refuses a cancel that would leave scheduled jobs which the caller may not see. It does not ask whether they match,
+    /// because that would reveal their content.
+    pub fn refuse_hidden_timers(&self) -> Result<()> {
+        let Some(refusal) = self.timer_refusal.as_ref().filter(|_| self.filter.up_to_offset.is_none()) else {
+            return Ok(());
+        };
+        if timer_selection::page(self.filter.queue.as_deref(), None, 1).is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "{}; the queue has scheduled jobs, which need that permission. To leave them, name the other states in the filter",
+            refusal.message
+        );
+        Err(Error { message, ..refusal.clone() })
     }
 
     /// Returns a timer's queue, which may not exist yet, and its stored payload.
@@ -266,11 +279,14 @@ impl<'a> Search<'a> {
         is_encrypted: bool,
         failed_as: impl FnOnce() -> Option<String>,
     ) -> Result<bool> {
-        let visible = self.visible(queue, stored, is_encrypted)?;
-        if visible.is_none() && !self.has_warned.replace(true) {
-            report::warning!("some jobs were not searched, because their encryption key is not configured");
-        }
-        Ok(visible.is_some_and(|payload| self.filter.matches_payload(&payload, failed_as)))
+        let payload = self.visible(queue, stored, is_encrypted)?.ok_or_else(|| {
+            error(
+                ErrorKind::InvalidKey,
+                "the filter must read a job that is encrypted with a key that is not configured",
+            )
+            .with_hint("Put the key back, or use a filter without job and text. queen.needed_keys() names the queue.")
+        })?;
+        Ok(self.filter.matches_payload(&payload, failed_as))
     }
 
     /// Returns `None` if the payload's key is missing.

@@ -175,6 +175,9 @@ impl Bulk<'_> {
 
     fn change_timers(&self, spares_groups: bool, tally: &mut Tally) -> Result<()> {
         pending_timers::write_all();
+        if self.action == Action::Cancel && !spares_groups {
+            self.search.refuse_hidden_timers()?;
+        }
         let (Search { tables, tenant, .. }, now, mut found) = (&self.search, clock::now(), Vec::new());
         self.search.each_timer(None, |timer, is_match| {
             match self.action {
