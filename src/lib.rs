@@ -29,7 +29,6 @@ pub extern "C-unwind" fn _PG_init() {
     pg::calls::roles::register();
     pg::calls::cursor_openers::register();
     pg::process::extension_version::register();
-    pg::commit::statement_snapshot::register();
     commit::register();
     pg::shared_memory::register();
     background_worker::register();

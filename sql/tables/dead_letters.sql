@@ -303,8 +303,8 @@ CREATE TABLE queen.substitute (
     qid            bigint NOT NULL,
     pid            bigint NOT NULL,
     place          bigint NOT NULL,        -- offset of the original message
-    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the dead letter is yet to block the key
-    dlq_id         uuid,                   -- NULL if the message was dropped without a dead letter
+    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the message has died ahead of the cursor
+    dlq_id         uuid,                   -- NULL if the message was dropped, or has died ahead and blocks nothing
     taken          boolean NOT NULL,       -- whether it stands in the place; an untaken replay comes at its own offset
     consumer_group text COLLATE "C" NOT NULL
 ) USING heap;

@@ -49,6 +49,22 @@ CREATE INDEX refused_job_idx ON queen.refused_job (gid, pid, at_offset, at);
 ALTER TABLE queen.refused_job SET (vacuum_truncate = off);
 ALTER TABLE queen.refused_job REPLICA IDENTITY FULL;
 
+-- Messages that an acknowledgment over HTTP has completed in passing, and on which their consumer has not reported yet.
+-- Bounded by: ends when the lease would have expired
+-- Dumped: no
+CREATE TABLE queen.passed_message (
+    gid          bigint NOT NULL,
+    pid          bigint NOT NULL,
+    lease_id     uuid NOT NULL,
+    first_offset bigint NOT NULL,
+    last_offset  bigint NOT NULL,
+    expires_at   timestamptz NOT NULL,
+    attempts     integer NOT NULL
+) USING heap;
+CREATE INDEX passed_message_idx ON queen.passed_message (gid, pid, lease_id, first_offset);
+ALTER TABLE queen.passed_message SET (vacuum_truncate = off);
+ALTER TABLE queen.passed_message REPLICA IDENTITY FULL;
+
 -- The messages for which the function process_once has returned true in a call without a group.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
 -- Dumped: yes, but not awaited

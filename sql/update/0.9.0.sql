@@ -5,3 +5,5 @@ IF (EXISTS (SELECT FROM queen.queue) OR EXISTS (SELECT FROM queen.timer))
                          'after 7 days. Workers that start from now on end an attempt after an hour, unless the job has a timeout.',
                 HINT = 'Read the upgrade steps of 0.9.0 in the changelog.';
 END IF;
+
+ALTER TABLE queen.delivery ADD comes_alone boolean;

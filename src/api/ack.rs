@@ -15,6 +15,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;
 use queen_core::names;
+use queen_core::options::Interface;
 use queen_core::request::{self, AckItem};
 use queen_core::types::{LeaseId, Micros, PartitionId};
 
@@ -51,13 +52,30 @@ fn parse_delay(delay: Option<Interval>) -> Result<Option<Micros>> {
     }
 }
 
-/// Refuses the first unknown status. The SQL functions for the sidecar do not validate
-/// statuses, because the HTTP API treats an unknown status as `failed`.
-pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
-    match items.into_iter().find_map(|item| item.unknown_status.as_deref()) {
-        Some(status) => Err(unknown_status(status)),
-        None => Ok(()),
+/// Without it, an acknowledgment could settle the messages of another consumer or group.
+fn missing_lease(name: &str) -> Error {
+    error(ErrorKind::InvalidArgument, format!("an acknowledgment needs {name}"))
+        .with_hint("Pass the lease_id that the pop has returned with the message.")
+}
+
+fn check_error_has_status(text: Option<&str>, has_status: bool) -> Result<()> {
+    if has_status || text.is_none_or(str::is_empty) {
+        return Ok(());
     }
+    Err(error(ErrorKind::InvalidArgument, "an acknowledgment with an error needs a status")
+        .with_hint("Add the status failed, retry, release or dlq. Without one, the message would be completed."))
+}
+
+/// Refuses what only Queen MQ's protocol allows, and so only the functions for the sidecar accept. `names_lease` says whether the
+/// request has a lease id outside of the item.
+pub(super) fn check_item(item: &AckItem, names_lease: bool) -> Result<()> {
+    if let Some(status) = &item.unknown_status {
+        return Err(unknown_status(status));
+    }
+    if item.lease_id.is_none() && !names_lease {
+        return Err(missing_lease("leaseId"));
+    }
+    check_error_has_status(item.error.as_deref(), item.has_status)
 }
 
 arguments! {
@@ -74,8 +92,11 @@ arguments! {
 }
 
 pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
-    let AckArguments { partition_id, transaction_id, lease_id, error, reason, .. } = args;
+    let AckArguments { partition_id, transaction_id, error, reason, .. } = args;
     let (status, delay) = (parse_status(args.status)?, parse_delay(args.delay)?);
+    args.consumer_group.map(names::check_group).transpose()?;
+    let lease_id = args.lease_id.ok_or_else(|| missing_lease("lease_id"))?;
+    check_error_has_status(error, args.status.is_some())?;
     let ack = Ack {
         transaction_id,
         status,
@@ -91,10 +112,7 @@ pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     let result = match args.consumer_group {
         None => lease::settle_by_lease(&tables, tenant, partition_id, lease_id, ack)?,
-        Some(group) => {
-            names::check_group(group)?;
-            lease::settle_one(&tables, tenant, partition_id, group, lease_id, ack)?
-        }
+        Some(group) => lease::settle_one(&tables, tenant, partition_id, group, lease_id, ack)?,
     };
     Ok(call.row(&columns(0, transaction_id, &result)))
 }
@@ -167,13 +185,13 @@ arguments! {
 
 pub fn ack_batch(call: &Call, args: AckBatchArguments<'_>) -> Result<Datum> {
     let items = request::parse_acks(args.acknowledgments.0)?;
-    check_statuses(&items)?;
+    items.iter().try_for_each(|item| check_item(item, false))?;
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     let results = match args.consumer_group {
         None => ack_batch::settle_batch_by_lease(&tables, tenant, &items)?,
         Some(group) => {
             names::check_group(group)?;
-            ack_batch::settle_batch(&tables, tenant, group, &items)?
+            ack_batch::settle_batch(&tables, tenant, group, &items, Interface::Sql)?
         }
     };
     let mut rows = call.rows();
@@ -211,7 +229,7 @@ arguments! {
 pub fn ack_batch_json(call: &Call, args: AckBatchJsonArguments<'_>) -> Result<Datum> {
     let items = request::parse_acks(args.acknowledgments)?;
     let group = arguments::group(args.consumer_group)?;
-    let results = ack_batch::settle_batch(&Tables::default(), settings::tenant()?, group, &items)?;
+    let results = ack_batch::settle_batch(&Tables::default(), settings::tenant()?, group, &items, Interface::QueenMq)?;
     Ok(call.value(Value::Text(&as_json(&results).to_string())))
 }
 

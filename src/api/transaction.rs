@@ -1,6 +1,6 @@
 //! SQL functions that push, acknowledge, schedule and cancel messages in one call.
 
-use crate::api::ack::check_statuses;
+use crate::api::ack::check_item;
 use crate::api::timer;
 use crate::broker::produce::message::new_id;
 use crate::broker::rights::caller;
@@ -9,12 +9,12 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::privilege;
-use crate::pg::process::{clock, report};
+use crate::pg::process::clock;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
-use queen_core::request::{Operation, TransactionRequest, parse_transaction, transaction_warnings};
+use queen_core::request::{Operation, TransactionRequest, parse_transaction};
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -36,14 +36,12 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
     }
     let _caller = caller::enter_as_push_and_ack();
     let request = parse_transaction(args.operations.0)?;
-    check_statuses(request.operations.iter().filter_map(|operation| match operation {
-        Operation::Ack { item, .. } => Some(item),
-        Operation::Push(_) => None,
-    }))?;
-    let result = respond(request, None, Interface::Sql)?;
-    for warning in transaction_warnings(args.operations.0, &result) {
-        report::warning!("{warning}");
+    for operation in &request.operations {
+        if let Operation::Ack { item, .. } = operation {
+            check_item(item, !request.required_leases.is_empty())?;
+        }
     }
+    let result = respond(request, None, Interface::Sql)?;
     Ok(call.value(Value::Jsonb(&result)))
 }
 

@@ -5,7 +5,7 @@ use crate::broker::produce::pending::append_behind;
 use crate::broker::produce::push;
 use crate::broker::produce::timer::{self, Applied};
 use crate::broker::rights::caller;
-use crate::broker::settle::ack_batch::settle_all;
+use crate::broker::settle::ack_batch::{Acknowledged, settle_all};
 use crate::broker::settle::acks;
 use crate::error::{Error, ErrorKind};
 use crate::pg::process::subtransaction::{Failure, attempt};
@@ -61,21 +61,36 @@ pub fn run(
     producer: Option<&str>,
     interface: Interface,
 ) -> std::result::Result<Vec<Done>, Undone> {
-    attempt(|| run_operations(tenant, request, producer, interface)).map_err(|failure| match failure {
+    let mut failures = Acks::new();
+    let done = in_subtransaction(|| run_operations(tenant, request, producer, interface, &mut failures));
+    if !failures.is_empty() {
+        // These must not complete the messages before them in passing, whose pushes are rolled back.
+        in_subtransaction(|| settle(&Tables::default(), tenant, &failures, Interface::Sql))?;
+    }
+    done
+}
+
+/// The acknowledgments of each consumer group, with their positions in the request.
+type Acks = BTreeMap<String, (Vec<usize>, Vec<AckItem>)>;
+
+fn in_subtransaction<T>(work: impl FnOnce() -> std::result::Result<T, Undone>) -> std::result::Result<T, Undone> {
+    attempt(work).map_err(|failure| match failure {
         Failure::Returned(undone) => undone,
         Failure::Raised { message, .. } => Undone { reason: "db_error", error: message, refusal: None },
     })
 }
 
+/// A push or timer would be stored again if a completed message came again. If one would, this fails, and leaves the other
+/// acknowledgments in `failures`, so that they still count.
 fn run_operations(
     tenant: TenantId,
     request: TransactionRequest<'_>,
     producer: Option<&str>,
     interface: Interface,
+    failures: &mut Acks,
 ) -> std::result::Result<Vec<Done>, Undone> {
     let tables = Tables::default();
-    // The acknowledgments of each consumer group, with their positions in the request.
-    let mut acks: BTreeMap<String, (Vec<usize>, Vec<AckItem>)> = BTreeMap::new();
+    let mut acks = Acks::new();
     let (mut push_positions, mut pushes) = (Vec::new(), Vec::new());
     for (position, operation) in request.operations.into_iter().enumerate() {
         match operation {
@@ -88,7 +103,7 @@ fn run_operations(
                 let group = consumer_group.unwrap_or_else(|| QUEUE_MODE.to_owned());
                 names::check_group(&group).map_err(Error::from)?;
                 if item.lease_id.as_deref().is_none_or(str::is_empty) {
-                    item.lease_id = infer_lease(&tables, tenant, &item, &group, &request.required_leases);
+                    item.lease_id = infer_lease(&tables, tenant, &item, &group, &request.required_leases, interface);
                 }
                 let (positions, items) = acks.entry(group).or_default();
                 positions.push(position);
@@ -97,21 +112,30 @@ fn run_operations(
         }
     }
     push::check_new_queues(&tables, &pushes)?;
+    let has_effects = !pushes.is_empty() || !request.timers.is_empty();
     let timers = timer::apply(&tables, tenant, request.timers, producer, interface)?;
     let timers = timers.into_iter().enumerate().map(|(position, applied)| Done::Timer { position, applied });
     let mut results = Vec::new();
     // To avoid deadlocks, lock scheduled messages first, then the cursors of consumer groups, then partitions. A
     // transaction that calls `queen.ack` and `queen.push` likewise locks cursors before partitions, because it appends
     // the pushed messages when it commits.
-    let requests: Vec<_> = acks.iter().map(|(group, (_, items))| (group.as_str(), items.as_slice())).collect();
-    for ((positions, _), of_group) in acks.values().zip(settle_all(&tables, tenant, &requests, |_, e| e)?) {
-        for (position, acknowledged) in positions.iter().zip(of_group) {
-            let (transaction_id, result) = (acknowledged.transaction_id, acknowledged.result);
+    let mut void = None;
+    for ((positions, items), of_group) in acks.values().zip(settle(&tables, tenant, &acks, interface)?) {
+        for ((position, item), Acknowledged { transaction_id, result }) in positions.iter().zip(items).zip(of_group) {
             if !result.success {
                 return Err(refused_ack(&transaction_id, result.error.unwrap_or("rejected")));
             }
+            let is_completed = result.noop || (result.settled > 0 && !result.dlq && !result.dropped);
+            if has_effects && item.status == Status::Completed && !is_completed {
+                void.get_or_insert_with(|| refused_ack(&transaction_id, VOID_COMPLETION));
+            }
             results.push((*position, Done::Acknowledged { transaction_id, result }));
         }
+    }
+    if let Some(undone) = void {
+        acks.values_mut().for_each(|(_, items)| items.retain(|item| item.status != Status::Completed));
+        *failures = acks;
+        return Err(undone);
     }
     let pushed = append_behind(&tables, &pushes)?;
     let mut message_ids = HashSet::new();
@@ -135,6 +159,21 @@ fn run_operations(
     Ok(results.into_iter().map(|(_, result)| result).chain(timers).collect())
 }
 
+const VOID_COMPLETION: &str = "it is behind a message that is not completed, so only the failures are recorded";
+
+fn settle(
+    tables: &Tables,
+    tenant: TenantId,
+    acks: &Acks,
+    interface: Interface,
+) -> std::result::Result<Vec<Vec<Acknowledged>>, Undone> {
+    let requests: Vec<_> = acks.iter().map(|(group, (_, items))| (group.as_str(), items.as_slice())).collect();
+    settle_all(tables, tenant, &requests, interface, |_, e| e).map_err(|e| match e.kind {
+        ErrorKind::InvalidArgument => Undone { reason: "ack_rejected", ..e.into() },
+        _ => e.into(),
+    })
+}
+
 fn refused_ack(transaction_id: &str, error: &str) -> Undone {
     let transaction_id = names::cut(transaction_id, 64);
     // Do not change the words "ack references unknown transactionId", because clients search for them in error texts.
@@ -146,19 +185,20 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
 /// Guesses the lease id for an acknowledgment that has none. An acknowledgment without a lease id applies to the
 /// consumer group's current lease on the partition if the client has listed that lease in `required_leases`, or if that
 /// list is empty and the message was processed successfully. As a fallback, if the client's list `required_leases` has
-/// exactly one distinct lease id, an acknowledgment without a lease id gets that one.
+/// exactly one distinct lease id, an acknowledgment without a lease id gets that one. In SQL, it never stays without one.
 fn infer_lease(
     tables: &Tables,
     tenant: TenantId,
     item: &AckItem,
     group: &str,
     required_leases: &[String],
+    interface: Interface,
 ) -> Option<String> {
     let current = || {
         let partition_id = queen_core::input::id::read(item.partition_id.as_deref()?).ok()?.into();
         // The acknowledgment itself reports any error of these lookups.
         let rows = acks::find(tables, tenant, partition_id, group).ok()?.ok()?;
-        acks::current_lease(&rows.consumer(tables), item.transaction_id.as_deref().unwrap_or_default(), item.status)
+        acks::current_lease(&rows.consumer(tables), item.transaction_id.as_deref().unwrap_or_default())
             .ok()?
             .map(id::format)
     };
@@ -171,5 +211,5 @@ fn infer_lease(
         }
     }
     let first = required_leases.first()?;
-    required_leases.iter().all(|lease| lease == first).then(|| first.clone())
+    (interface == Interface::Sql || required_leases.iter().all(|lease| lease == first)).then(|| first.clone())
 }

@@ -51,7 +51,7 @@
 CREATE FUNCTION queen.ack(
     partition_id uuid,
     transaction_id text,
-    status text DEFAULT 'completed',
+    status text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
     lease_id uuid DEFAULT NULL,
     error text DEFAULT NULL,

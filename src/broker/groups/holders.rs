@@ -19,6 +19,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::groups::{early_loss, first_wait, group_activity};
 use crate::tables::queues::queue::Queue;
+use crate::tables::settle::passed_message;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
 use queen_core::types::{GroupNo, Micros, Offset, Timestamp};
@@ -67,8 +68,10 @@ impl<'a> Holders<'a> {
     pub fn in_partition<'h>(&'h self, partition: &'h Partition, readers: &Readers<'h>) -> Option<Vec<Hold<'h>>> {
         let of_group = |&(group, since): &(&'h Subscription, Timestamp)| {
             let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
-            // A redacted dead letter is replayed from its message, and a rebuild needs the place.
-            let settled = consumer.settled_upto().min(consumer.held_place().map_or(Offset::MAX, |place| place - 1));
+            // A redacted dead letter is replayed from its message, a rebuild needs the place, and a late failure its message.
+            let held =
+                consumer.held_place().into_iter().chain(passed_message::first_awaited(self.tables, consumer.ids()));
+            let settled = held.fold(consumer.settled_upto(), |settled, place| settled.min(place - 1));
             Hold { name: &group.name, gid: Some(group.gid), settled, since }
         };
         let is_reader = |gid| readers.all.iter().any(|reader| reader.group.gid == gid);

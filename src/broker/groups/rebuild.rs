@@ -71,7 +71,7 @@ fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(Partitio
 /// Takes each replay that a second reading of the source [would take](Substitutes::can_take).
 fn copy(tables: &Tables, group: &Subscription, decisions: &[(PartitionNo, Substitute)]) {
     let places: HashSet<_> = decisions.iter().map(|(pid, one)| (*pid, one.place)).collect();
-    for &(pid, one) in decisions.iter().filter(|(_, one)| one.reserved_for().is_none()) {
+    for &(pid, one) in decisions.iter().filter(|(_, one)| !one.is_reservation()) {
         interrupts::check();
         let key = Substitutes { tables, group, pid };
         match one.replay_at {

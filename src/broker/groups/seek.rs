@@ -143,7 +143,7 @@ fn note_outcomes(
         }
     }
     // The message of a reserved place is dead already.
-    settled.extend(key.of_places(from..=upto).iter().filter(|one| one.reserved_for().is_some()).map(|one| one.place));
+    settled.extend(key.of_places(from..=upto).iter().filter(|one| one.is_reservation()).map(|one| one.place));
     settled.sort_unstable();
     let (passed, ahead) = settled.split_at(settled.partition_point(|&offset| offset <= upto));
     outcome::forget_after(tables, gid, pid, upto, ahead);

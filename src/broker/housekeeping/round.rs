@@ -32,7 +32,7 @@ use crate::tables::housekeeping::maintenance_bookmarks::{Bookmarks, LeftoverSear
 use crate::tables::housekeeping::maintenance_progress::{self, Held, Progress};
 use crate::tables::produce::duplicate_commit;
 use crate::tables::queues::{queue, queue_grant};
-use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
+use crate::tables::settle::{failed_attempt, passed_message, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
 use queen_core::types::{GroupNo, Micros, PartitionNo, QueueNo, Steady, TenantId};
@@ -333,6 +333,7 @@ const TIDY: [fn() -> i64; 5] = [
         first_poll::remove_orphans();
         event_type::remove_orphans();
         refused_job::remove_old();
+        passed_message::remove_expired();
         plan::tidy();
         setup_event::move_to_audit_log();
         tidy_without_queues()

@@ -128,7 +128,7 @@ impl<'a> Consumer<'a> {
             ReplayState::Superseded
         } else if reached < place
             && segment::trimmed(self.tables, self.partition.pid) < place
-            && self.substitutes().reserved_for(place).is_none()
+            && self.substitutes().reservation(place).is_none()
         {
             ReplayState::Ahead
         } else {
@@ -231,8 +231,8 @@ pub fn overrule_discards(key: Substitutes<'_>, decision: Substitute) {
 pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: Offset) {
     let mut awaited = Vec::from_iter(cursor.blocked_by.map(|id| (cursor.committed, id)));
     for one in key.of_places(cursor.committed.min(upto) + 1..=Offset::MAX) {
-        if let Some(id) = one.reserved_for() {
-            awaited.push((one.place, id));
+        if one.is_reservation() {
+            awaited.extend(one.dlq_id.map(|id| (one.place, id)));
             key.delete(one);
         }
     }
@@ -266,11 +266,11 @@ fn untake_in(key: Substitutes<'_>, places: RangeInclusive<Offset>) {
 /// ahead of it, which that position must leave out.
 pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) -> Vec<Offset> {
     let mut upto = cursor.committed;
-    while key.reserved_for(upto + 1).is_some() {
+    while key.reservation(upto + 1).is_some() {
         upto += 1;
     }
     let ahead = key.of_places(upto + 1..=Offset::MAX).into_iter();
-    let dead: Vec<Offset> = ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect();
+    let dead: Vec<Offset> = ahead.filter(Substitute::is_reservation).map(|one| one.place).collect();
     before_restart(key, cursor, upto);
     let mut after = upto;
     for &place in &dead {

@@ -91,7 +91,7 @@ impl Consumer<'_> {
         match unsettled.into_iter().find(|one| one.contains(offset)) {
             _ if self.foreign_replays().contains(offset) => self.state_of_passed(offset),
             Some(delivery) => State::Unsettled(delivery),
-            None if offset > upto && self.substitutes().reserved_for(offset).is_none() => State::Unreceived,
+            None if offset > upto && self.substitutes().reservation(offset).is_none() => State::Unreceived,
             None => State::Settled,
         }
     }

@@ -1,6 +1,6 @@
 //! Applies several acknowledgments, which can belong to several partitions.
 
-use super::acks::{self, Ack, refused};
+use super::acks::{self, Ack, Call, refused};
 use super::whole_lease::{self, Part};
 use super::{lease, parallel};
 use crate::broker::position::{ConsumerRows, Position};
@@ -9,8 +9,9 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::QUEUE_MODE;
 use crate::tables::storage::partition;
-use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
+use queen_core::delivery::ack::{AckResult, INVALID_LEASE};
 use queen_core::names;
+use queen_core::options::Interface;
 use queen_core::request::{AckItem, AckRequest};
 use queen_core::types::{Id, LeaseId, PartitionId, PartitionNo, TenantId};
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ pub fn settle_all(
     tables: &Tables,
     tenant: TenantId,
     requests: &[(&str, &[AckItem])],
+    interface: Interface,
     name_request: impl Fn(usize, Error) -> Error,
 ) -> Result<Vec<Vec<Acknowledged>>> {
     let mut results = Vec::with_capacity(requests.len());
@@ -78,7 +80,7 @@ pub fn settle_all(
             Err(why) => parts.iter().for_each(|part| store(part, vec![refused(why); part.acks.len()])),
         }
     }
-    let elsewhere = reports_on_leases(tables, &locked);
+    let calls = reports_on_leases(tables, &locked, interface);
     let received_at = Some(clock::now());
     for (mut position, rows, mut parts) in locked {
         parts.iter_mut().flat_map(|part| &mut part.acks).for_each(|ack| ack.received_at = received_at);
@@ -100,9 +102,9 @@ pub fn settle_all(
                 if n > 0 && !is_parallel {
                     position = consumer.lock_for_ack();
                 }
-                let elsewhere = part.lease.and_then(|lease| elsewhere.get(&(part.request, lease)).copied());
+                let call = part.lease.and_then(|lease| calls.get(&(part.request, lease)).copied());
                 let settled =
-                    acks::apply(consumer, &position, part.lease, &part.acks, elsewhere.unwrap_or(Elsewhere::Unknown));
+                    acks::apply(consumer, &position, part.lease, &part.acks, call.unwrap_or(Call::new(interface)));
                 store(part, settled.map_err(|e| name_request(part.request, e))?);
             }
         }
@@ -115,7 +117,8 @@ pub fn settle_all(
 fn reports_on_leases(
     tables: &Tables,
     locked: &[(Position, ConsumerRows, Vec<LeaseAcks<'_>>)],
-) -> BTreeMap<(usize, LeaseId), Elsewhere> {
+    interface: Interface,
+) -> BTreeMap<(usize, LeaseId), Call> {
     let all = || locked.iter().flat_map(|(position, rows, parts)| parts.iter().map(move |part| (position, rows, part)));
     let mut by_lease: BTreeMap<_, Vec<Part<'_>>> = BTreeMap::new();
     if all().any(|(_, _, part)| part.acks.iter().any(|ack| ack.status.is_failure())) {
@@ -125,7 +128,7 @@ fn reports_on_leases(
             }
         }
     }
-    by_lease.into_iter().map(|(key, parts)| (key, whole_lease::report_on(tables, key.1, &parts))).collect()
+    by_lease.into_iter().map(|(key, parts)| (key, whole_lease::report_on(tables, key.1, &parts, interface))).collect()
 }
 
 pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
@@ -164,11 +167,17 @@ fn parse_uuid<Of>(text: &str) -> Option<Id<Of>> {
 }
 
 /// Applies acknowledgments for one consumer group.
-pub fn settle_batch(tables: &Tables, tenant: TenantId, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
-    Ok(settle_all(tables, tenant, &[(group, items)], |_, e| e)?.pop().unwrap_or_default())
+pub fn settle_batch(
+    tables: &Tables,
+    tenant: TenantId,
+    group: &str,
+    items: &[AckItem],
+    interface: Interface,
+) -> Result<Vec<Acknowledged>> {
+    Ok(settle_all(tables, tenant, &[(group, items)], interface, |_, e| e)?.pop().unwrap_or_default())
 }
 
-/// Applies acknowledgments of a request that names no consumer group. Uses the group that holds the first valid lease
+/// Applies acknowledgments of a call in SQL that names no consumer group. Uses the group that holds the first valid lease
 /// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
 pub fn settle_batch_by_lease(tables: &Tables, tenant: TenantId, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     let group = items.iter().find_map(|item| {
@@ -176,16 +185,9 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: TenantId, items: &[AckItem
         lease::group_of(tables, pid, lease?).map(|group| group.name)
     });
     // If all acknowledgments name leases that have ended, the group only decides which of them are repeats.
-    let group = group.or_else(|| {
-        let leases: Option<Vec<LeaseId>> = items.iter().map(|item| parse_uuid(item.lease_id.as_deref()?)).collect();
-        acks::former_holder(tables, *leases?.first()?)
-    });
-    let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;
-    for (acknowledged, item) in results.iter_mut().zip(items) {
-        if item.lease_id.is_some() {
-            acknowledged.result = lease::blame_lease(acknowledged.result);
-        }
-    }
+    let group = group.or_else(|| acks::former_holder(tables, parse_uuid(items.first()?.lease_id.as_deref()?)?));
+    let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items, Interface::Sql)?;
+    results.iter_mut().for_each(|acknowledged| acknowledged.result = lease::blame_lease(acknowledged.result));
     Ok(results)
 }
 
@@ -202,5 +204,5 @@ pub fn settle_requests(tables: &Tables, tenant: TenantId, requests: &[AckRequest
         names::check_group(group).map_err(|e| name_request(n, e.into()))?;
         checked.push((group, request.items.as_slice()));
     }
-    settle_all(tables, tenant, &checked, name_request)
+    settle_all(tables, tenant, &checked, Interface::QueenMq, name_request)
 }

@@ -1,7 +1,7 @@
 //! Finds the partition and the group of acknowledgments, and passes them to the engine of the group's position.
 
-pub use super::failure::{Ack, refused};
-use super::{ordered, ordered_offsets, parallel};
+pub use super::failure::{Ack, Call, refused};
+use super::{ordered, ordered_offsets, parallel, passing};
 use crate::broker::groups::activity;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
@@ -13,8 +13,9 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
-use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
+use queen_core::delivery::ack::{AckResult, INVALID_LEASE, Status};
 use queen_core::id;
+use queen_core::options::Interface;
 use queen_core::types::{LeaseId, Offset, PartitionId, TenantId};
 
 pub const NO_CONSUMER: &str = "consumer not found";
@@ -35,26 +36,29 @@ pub fn find(
 }
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none. `position` is the latest result of
-/// [`Consumer::lock_for_ack`]. Returns `CorruptSegment` if a segment is damaged, and reports other problems, such as an
-/// expired lease, in the results.
+/// [`Consumer::lock_for_ack`]. Returns an error if a segment is damaged, or [a completion in SQL is out of order](passing::prevent).
+/// Reports other problems, such as an expired lease, in the results.
 pub fn apply(
     consumer: &Consumer<'_>,
     position: &Position,
     lease: Option<LeaseId>,
     acks: &[Ack<'_>],
-    elsewhere: Elsewhere,
+    call: Call,
 ) -> Result<Vec<AckResult>> {
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
     let mut results = match position {
         Position::Unread => vec![refused(NO_CONSUMER); acks.len()],
-        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks, elsewhere)?,
-        Position::Parallel(_) => parallel::acks(consumer, lease, acks)?,
+        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks, call)?,
+        Position::Parallel(_) => parallel::acks(consumer, lease, acks, call)?,
     };
     for (result, ack) in results.iter_mut().zip(acks) {
         if let (Some(lease), Some(INVALID_LEASE), Status::Completed) = (lease, result.error, ack.status) {
             // The refusal stands even if the message is damaged.
             result.noop = is_settled(consumer, lease, ack.transaction_id).unwrap_or(false);
         }
+    }
+    if let Some(lease) = lease.filter(|_| results.iter().any(|result| result.noop || !result.success)) {
+        passing::accept_late_reports(consumer, lease, acks, &mut results)?;
     }
     Ok(results)
 }
@@ -81,8 +85,9 @@ fn is_settled(consumer: &Consumer<'_>, lease: LeaseId, key: &str) -> Result<bool
     Ok(has_settled)
 }
 
-pub fn apply_one(consumer: &Consumer<'_>, lease: Option<LeaseId>, ack: Ack<'_>) -> Result<AckResult> {
-    Ok(apply(consumer, &consumer.lock_for_ack(), lease, &[ack], Elsewhere::Unknown)?.pop().unwrap_or_default())
+pub fn apply_one(consumer: &Consumer<'_>, lease: LeaseId, ack: Ack<'_>) -> Result<AckResult> {
+    let mut results = apply(consumer, &consumer.lock_for_ack(), Some(lease), &[ack], Call::new(Interface::Sql))?;
+    Ok(results.pop().unwrap_or_default())
 }
 
 /// Returns whether the lease contains a message of this partition with this transaction id.
@@ -94,12 +99,11 @@ pub fn is_in_lease(consumer: &Consumer<'_>, lease: LeaseId, transaction_id: &str
     }
 }
 
-/// Returns the live lease that an acknowledgment without a lease id refers to, if that makes a difference.
-pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Status) -> Result<Option<LeaseId>> {
+/// Returns the live lease that an acknowledgment without a lease id refers to.
+pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str) -> Result<Option<LeaseId>> {
     match consumer.position() {
         Position::Unread => Ok(None),
         Position::Ordered(cursor) => Ok(cursor.live_lease(clock::now()).map(|lease| lease.id)),
-        Position::Parallel(_) if status == Status::Completed => Ok(None),
         Position::Parallel(_) => parallel::lease_of(consumer, None, transaction_id),
     }
 }

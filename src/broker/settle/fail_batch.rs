@@ -72,7 +72,7 @@ fn file_range(
         after.skip_to(offset);
         consumer.block(&mut after, id);
         delivery_hints::replace_cursor(consumer, &before, &after);
-        later.iter().for_each(|&(place, id)| consumer.substitutes().insert(Substitute::reservation(place, id)));
+        later.iter().for_each(|&(place, id)| consumer.substitutes().insert(Substitute::reservation(place, Some(id))));
     }
     Ok(())
 }

@@ -12,13 +12,13 @@ use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::failed_attempt::{self, FailedAttempt};
 use crate::tables::settle::wait_reason;
-use queen_core::delivery::ack::{AckResult, Counting, FailurePolicy, Narrowing, RetryRequest, Status};
+use queen_core::delivery::ack::{AckResult, Counting, Elsewhere, FailurePolicy, Narrowing, RetryRequest, Status};
 use queen_core::delivery::retry::{self, RetryTiming};
 use queen_core::failure::classify::{classify, read_report};
 use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
-use queen_core::options::WorkerRetries;
+use queen_core::options::{Interface, WorkerRetries};
 use queen_core::types::{DeadLetterId, Micros, Offset, Timestamp};
 
 /// The pause before a retry doubles with each failure, so the time of the retry could overflow without this limit.
@@ -55,6 +55,23 @@ impl Ack<'_> {
     }
 }
 
+/// What the acknowledgments of one request have in common, for one lease.
+#[derive(Clone, Copy)]
+pub struct Call {
+    /// Only that of Queen MQ settles messages [in passing](super::passing).
+    pub interface: Interface,
+    pub elsewhere: Elsewhere,
+    /// Whether it fails several messages of the lease, and completes none.
+    pub fails_together: bool,
+}
+
+impl Call {
+    /// For a call that says nothing about other messages than those at hand.
+    pub fn new(interface: Interface) -> Self {
+        Self { interface, elsewhere: Elsewhere::Unknown, fails_together: false }
+    }
+}
+
 /// Returns the result of an acknowledgment that is refused for the reason `why`.
 pub fn refused(why: &'static str) -> AckResult {
     AckResult { error: Some(why), ..AckResult::default() }
@@ -70,6 +87,12 @@ pub fn status(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
     let reason = said.reason.as_deref().unwrap_or_default();
     let (class, _) = classify(&said, reason, ack.error.unwrap_or_default(), compiled.as_ref().map(|both| &both.0));
     if retry::is_retryable(reason, class, said.code.as_deref()) { Status::Failed } else { Status::NonRetryable }
+}
+
+/// Returns whether the consumer has ruled out a retry, and not only the failure's class.
+pub fn is_given_up(ack: &Ack<'_>) -> bool {
+    let said = read_report(ack.reason, ack.error);
+    retry::is_given_up(said.reason.as_deref().unwrap_or_default(), said.code.as_deref())
 }
 
 /// Returns the policy for a message that first failed at `failing_since`. A failure with a `delay` is never final.
@@ -160,12 +183,16 @@ pub fn file(
     followers: Followers,
     now: Timestamp,
 ) -> Result<Option<DeadLetterId>> {
+    file_as(consumer, &describe(failed, ack, followers, now), span)
+}
+
+pub fn describe<'a>(failed: &Delivery, ack: &Ack<'a>, followers: Followers, now: Timestamp) -> Failure<'a> {
     let said = read_report(ack.reason, ack.error);
     let usual_reason = if ack.status == Status::Failed { "retries_exhausted" } else { "fatal" };
-    let failure = Failure {
+    Failure {
         offset: failed.first,
         text: ack.error.unwrap_or("Retries exhausted").into(),
-        reason: said.reason.as_deref().unwrap_or(usual_reason).into(),
+        reason: said.reason.as_deref().unwrap_or(usual_reason).to_owned().into(),
         class: said.class,
         code: said.code.clone(),
         job: ack.job,
@@ -177,8 +204,11 @@ pub fn file(
         now,
         followers,
         is_by_operator: false,
-    };
-    note_death(consumer, failed.first);
+    }
+}
+
+pub fn file_as(consumer: &Consumer<'_>, failure: &Failure<'_>, span: &Span<'_>) -> Result<Option<DeadLetterId>> {
+    note_death(consumer, failure.offset);
     let Consumer { tables, queue, partition, group } = *consumer;
-    file::file(tables, queue, partition, group, &failure, span.message(failed.first)?)
+    file::file(tables, queue, partition, group, failure, span.message(failure.offset)?)
 }

@@ -16,6 +16,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
+use crate::tables::settle::passed_message;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
 use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
@@ -31,21 +32,21 @@ pub fn settle_by_lease(
     tables: &Tables,
     tenant: TenantId,
     partition_id: PartitionId,
-    lease: Option<LeaseId>,
+    lease: LeaseId,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else {
         return Ok(refused(acks::NO_PARTITION));
     };
-    let holder = lease.and_then(|lease| group_of(tables, partition.pid, lease));
-    let former = || subscription::find(tables, queue.qid, &acks::former_holder(tables, lease?)?);
+    let holder = group_of(tables, partition.pid, lease);
+    let former = || subscription::find(tables, queue.qid, &acks::former_holder(tables, lease)?);
     let group = holder.or_else(former).or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE));
     rights::require_for_partition(&queue.name, group.as_ref().map(|group| group.name.as_str()))?;
     let result = match &group {
         Some(group) => acks::apply_one(&Consumer { tables, queue: &queue, partition: &partition, group }, lease, ack)?,
         None => refused(acks::NO_CONSUMER),
     };
-    Ok(if lease.is_some() { blame_lease(result) } else { result })
+    Ok(blame_lease(result))
 }
 
 pub fn settle_one(
@@ -53,7 +54,7 @@ pub fn settle_one(
     tenant: TenantId,
     partition_id: PartitionId,
     group: &str,
-    lease: Option<LeaseId>,
+    lease: LeaseId,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
     match acks::find(tables, tenant, partition_id, group)? {
@@ -80,7 +81,7 @@ pub fn settle_in_lease(tables: &Tables, tenant: TenantId, lease: LeaseId, ack: A
     for rows in candidates.iter().filter(|_| candidates.len() > 1) {
         with_message.extend(acks::is_in_lease(&rows.consumer(tables), lease, ack.transaction_id)?.then_some(rows));
     }
-    let apply = |rows: &ConsumerRows| acks::apply_one(&rows.consumer(tables), Some(lease), ack).map(blame_lease);
+    let apply = |rows: &ConsumerRows| acks::apply_one(&rows.consumer(tables), lease, ack).map(blame_lease);
     match with_message[..] {
         [rows] => apply(rows),
         // Either the lease has one partition, or each will refuse for its own reason. Return the most helpful answer.
@@ -208,6 +209,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], lease_time: 
                 Renewed { pid, first: before.leased_after() + 1, last: lease.batch_end, expires_at: lease.expires_at };
             if cursor.lease != before.lease {
                 delivery_hints::replace_cursor(consumer, before, &cursor);
+                passed_message::extend(tables, (gid, pid), leases[n], extended.expires_at);
             }
             Some(extended)
         })?;

@@ -12,6 +12,7 @@ pub mod many_leases;
 mod ordered;
 mod ordered_offsets;
 mod parallel;
+mod passing;
 pub mod refusal;
 pub mod run_now;
 mod span;

@@ -1,9 +1,9 @@
 //! Applies acknowledgments in an ordered partition, whose cursor the caller has locked: finds their offsets, lets
 //! [`queen_core::delivery::ack::settle`] decide, and stores its result.
 
-use super::failure::{self, Ack};
-use super::ordered_offsets;
+use super::failure::{self, Ack, Call};
 use super::span::{Span, span_segments};
+use super::{ordered_offsets, passing};
 use crate::broker::outcomes::results;
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
@@ -12,15 +12,16 @@ use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::dead_letters::substitute::Substitute;
-use crate::tables::groups::{event_type, ignored_event};
+use crate::tables::groups::ignored_event;
 use crate::tables::position::cursor::Cursor;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{
-    AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
-    UNRESOLVABLE, first_failure, settle,
+    AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers, UNRESOLVABLE,
+    first_failure, settle,
 };
+use queen_core::id::LeaseKind;
+use queen_core::options::Interface;
 use queen_core::types::{DeadLetterId, LeaseId, Micros, Timestamp};
-use std::cell::LazyCell;
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
 pub(super) fn acks(
@@ -28,7 +29,7 @@ pub(super) fn acks(
     cursor: &Cursor,
     lease: Option<LeaseId>,
     acks: &[Ack<'_>],
-    elsewhere: Elsewhere,
+    call: Call,
 ) -> Result<Vec<AckResult>> {
     let now = clock::now();
     if lease.is_some_and(|id| cursor.live_lease(now).is_none_or(|live| live.id != id)) {
@@ -37,16 +38,25 @@ pub(super) fn acks(
     let (after, end) = ordered_offsets::delivered(consumer, cursor);
     let stored = span_segments(consumer.tables, cursor.pid, after, end)?;
     let span = Span::new(&stored, after, end)?;
-    let items = locate(consumer, cursor, &span, acks)?;
+    let subscribers = subscribers_of(consumer, lease);
+    let items = locate(consumer, cursor, &span, acks, subscribers)?;
 
     // A failure without a lease id is refused, and so is its delay.
     let report = if lease.is_some() { Report::of(cursor, &items, acks, now) } else { Report::default() };
     let mut policy = failure::policy(consumer, cursor.failing_since, report.delay, now);
     // A subscriber's library splits its batches itself.
-    if report.acks.iter().any(|ack| ack.status.is_failure()) && subscribers_of(consumer) == Subscribers::None {
-        policy.narrowing = failure::narrowing(consumer).map(|rule| rule.with(elsewhere));
+    if report.acks.iter().any(|ack| ack.status.is_failure()) && subscribers == Subscribers::None {
+        policy.narrowing = failure::narrowing(consumer).map(|rule| rule.with(call.elsewhere));
     }
-    let mut settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
+    let before = cursor.as_ack_state();
+    let mut settlement = settle(&before, lease, cursor.lease_clock(now), &items, &policy);
+    match (&settlement.passed(&before, &items)[..], call.interface) {
+        ([], _) => {}
+        (passed, Interface::Sql) => passing::prevent(consumer, &span, passed, &mut settlement, end)?,
+        // Only a completion without a lease id gets here, and it must not undo the report that has ended the lease.
+        _ if is_given_back(consumer, cursor) => return Ok(vec![failure::refused(INVALID_LEASE); acks.len()]),
+        (passed, Interface::QueenMq) => passing::remember(consumer, cursor, &span, passed),
+    }
     settlement.end_failures_of(cursor.failing_offset(policy.conflating), &policy);
 
     let blocked_by = store_failure(consumer, cursor, &settlement, &report, &span, now)?;
@@ -73,13 +83,18 @@ pub(super) fn complete_lease(consumer: &Consumer<'_>, cursor: &Cursor) -> i64 {
 }
 
 /// Returns the offset of each acknowledgment, and the status that applies to it.
-fn locate(consumer: &Consumer<'_>, cursor: &Cursor, span: &Span<'_>, acks: &[Ack<'_>]) -> Result<Vec<Acknowledgment>> {
-    let subscribers = LazyCell::new(|| subscribers_of(consumer));
+fn locate(
+    consumer: &Consumer<'_>,
+    cursor: &Cursor,
+    span: &Span<'_>,
+    acks: &[Ack<'_>],
+    subscribers: Subscribers,
+) -> Result<Vec<Acknowledgment>> {
     let mut items = Vec::with_capacity(acks.len());
     for ack in acks {
         let position = ordered_offsets::find(consumer, cursor, span, ack.transaction_id)?;
         let status = match ack.as_retry() {
-            Some(request) => failure::counting(consumer).status_of_retry(request, *subscribers),
+            Some(request) => failure::counting(consumer).status_of_retry(request, subscribers),
             None => failure::status(consumer, ack),
         };
         items.push(Acknowledgment { position, status });
@@ -87,14 +102,20 @@ fn locate(consumer: &Consumer<'_>, cursor: &Cursor, span: &Span<'_>, acks: &[Ack
     Ok(items)
 }
 
-fn subscribers_of(consumer: &Consumer<'_>) -> Subscribers {
-    if consumer.group.has_options_with(|own| own.has_unordered_subscriber) {
-        Subscribers::Unordered
-    } else if event_type::of_group(consumer.tables, consumer.group.gid).is_empty() {
-        Subscribers::None
-    } else {
-        Subscribers::Ordered
+fn subscribers_of(consumer: &Consumer<'_>, lease: Option<LeaseId>) -> Subscribers {
+    match lease.map(LeaseKind::of) {
+        Some(LeaseKind::Events) if consumer.group.has_options_with(|own| own.has_unordered_subscriber) => {
+            Subscribers::Unordered
+        }
+        Some(LeaseKind::Events) => Subscribers::Ordered,
+        _ => Subscribers::None,
     }
+}
+
+/// Returns whether the next messages wait because their consumer has not completed them.
+fn is_given_back(consumer: &Consumer<'_>, cursor: &Cursor) -> bool {
+    let has_past = cursor.retries > 0 || cursor.not_before.is_some() || cursor.deliveries.attempts() > 0;
+    cursor.lease.is_none() && (has_past || !consumer.dead_ahead(cursor.committed).is_empty())
 }
 
 /// What a call says about the first message that it does not complete.
@@ -149,10 +170,10 @@ fn store_failure(
         let offset = cursor.failing_offset(consumer.group.conflation).max(settlement.cursor.committed + 1);
         let counted = report.acks.iter().find(|ack| ack.status == Status::Failed).unwrap_or(ack);
         failure::keep_error(consumer, offset, settlement.cursor.retries, counted, now);
-    } else if settlement.results.iter().any(|answer| answer.dropped) {
-        failure::note_death(consumer, settlement.cursor.committed);
+    } else if let Some(dropped) = settlement.final_failure {
+        failure::note_death(consumer, dropped);
         if consumer.followers_of_dead_letter() == Followers::Wait {
-            let place = cursor.replay_at.map_or(settlement.cursor.committed, |_| cursor.committed);
+            let place = cursor.replay_at.map_or(dropped, |_| cursor.committed);
             consumer.substitutes().insert(Substitute::empty(place, None));
         }
     }
@@ -208,7 +229,9 @@ fn store_cursor(
     {
         ignored_event::clear(consumer.tables, consumer.ids(), offsets);
     }
-    if let Some(id) = blocked_by {
+    if let Some(place) = settlement.failure_ahead() {
+        consumer.substitutes().insert(Substitute::reservation(place, blocked_by));
+    } else if let Some(id) = blocked_by {
         consumer.block(&mut cursor, id);
     }
     if let Some(due_at) = cursor.not_before.filter(|_| !settlement.failure_counted) {

@@ -1,7 +1,7 @@
 //! Applies acknowledgments in a parallel partition, and ends or extends its leases. An acknowledgment settles only the
 //! message that it names, and locks only that message's row in `delivery`.
 
-use super::failure::{self, Ack, refused};
+use super::failure::{self, Ack, Call, refused};
 use super::span::{Span, span_segments};
 use crate::broker::groups::activity;
 use crate::broker::outcomes::results;
@@ -22,6 +22,7 @@ use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
+use queen_core::id::LeaseKind;
 use queen_core::options::QueueOptions;
 use queen_core::types::{LeaseId, Micros, Offset, QueueNo, TenantId, Timestamp};
 use std::cell::LazyCell;
@@ -33,16 +34,27 @@ const MAX_EXACT_RENEWALS: usize = 100;
 const RENEWAL_SLACK: Micros = Micros::from_seconds(1);
 
 /// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
-pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
+pub(super) fn acks(
+    consumer: &Consumer<'_>,
+    lease: Option<LeaseId>,
+    acks: &[Ack<'_>],
+    call: Call,
+) -> Result<Vec<AckResult>> {
+    let blames_none = call.fails_together && lease.map(LeaseKind::of) == Some(LeaseKind::Plain);
     loop {
         // Retry if another transaction changed a `delivery` row of the acknowledged messages before it was locked.
-        if let Some(results) = try_acks(consumer, lease, acks)? {
+        if let Some(results) = try_acks(consumer, lease, acks, blames_none)? {
             return Ok(results);
         }
     }
 }
 
-fn try_acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<Option<Vec<AckResult>>> {
+fn try_acks(
+    consumer: &Consumer<'_>,
+    lease: Option<LeaseId>,
+    acks: &[Ack<'_>],
+    blames_none: bool,
+) -> Result<Option<Vec<AckResult>>> {
     let (tables, leased) = (consumer.tables, leased(consumer, lease));
     if lease.is_some() && leased.is_empty() {
         return Ok(Some(vec![refused(INVALID_LEASE); acks.len()]));
@@ -78,7 +90,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -
         }
         for (&offset, &n) in acked {
             let message = Delivery { first: offset, last: offset, lease: None, ..*delivery };
-            verdicts.insert(offset, settle_one(consumer, &message, &acks[n], span)?);
+            verdicts.insert(offset, settle_one(consumer, &message, &acks[n], span, blames_none)?);
             if let (Status::Completed, Some(result)) = (acks[n].status, acks[n].result) {
                 results::keep(consumer, offset, result, delivery.attempts, delivery.lease);
             }
@@ -148,11 +160,21 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, Offse
     Ok(None)
 }
 
-/// Carries out the verdict on one message, which the caller removes from its lease.
-fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: &Span<'_>) -> Result<Verdict> {
+/// Carries out the verdict on one message, which the caller removes from its lease. A call that `blames_none` has failed a batch, in
+/// which any message may be the bad one.
+fn settle_one(
+    consumer: &Consumer<'_>,
+    message: &Delivery,
+    ack: &Ack<'_>,
+    span: &Span<'_>,
+    blames_none: bool,
+) -> Result<Verdict> {
     let (ack, now) = (Ack { status: failure::status(consumer, ack), ..*ack }, clock::now());
-    let verdict =
-        judge(ack.status, message.failures, &failure::policy(consumer, message.failing_since, ack.delay, now));
+    let has_delivery_left = || !(1..=message.attempts).contains(&consumer.options().max_deliveries);
+    let comes_alone =
+        blames_none && ack.status == Status::NonRetryable && !failure::is_given_up(&ack) && has_delivery_left();
+    let status = if comes_alone { Status::Failed } else { ack.status };
+    let verdict = judge(status, message.failures, &failure::policy(consumer, message.failing_since, ack.delay, now));
     let pause_end = |failures| failure::pause_end(consumer, ack.delay_from(now), failures, now).unwrap_or(now);
     match verdict {
         Verdict::Completed => {}
@@ -171,7 +193,8 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
         }
         Verdict::Retried => {
             let (failures, failing_since) = (message.failures.saturating_add(1), message.failing_since.or(Some(now)));
-            give_back(consumer, &Delivery { due_at: pause_end(Some(failures)), failures, failing_since, ..*message });
+            let due_at = pause_end(Some(failures));
+            give_back(consumer, &Delivery { due_at, failures, failing_since, comes_alone, ..*message });
             failure::keep_error(consumer, message.first, failures, &ack, now);
         }
         Verdict::DeadLetter => _ = failure::file(consumer, message, &ack, span, Followers::GoOn, now)?,

@@ -10,11 +10,13 @@ use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};
 use queen_core::types::{MessageId, Offset, PartitionNo, Timestamp};
 use std::cell::OnceCell;
+use std::ops::RangeInclusive;
 
 /// The stored messages of a lease. They are decompressed only for a chosen key or a dead letter, and then stay in the cache,
 /// because the next acknowledgment probably needs them, too.
 pub struct Span<'s> {
     segments: Vec<(&'s ClaimedSegment, OnceCell<Frames>)>,
+    offsets: RangeInclusive<Offset>,
     /// The offsets of the messages without a chosen key, sorted by id.
     by_id: Vec<(MessageId, Offset)>,
     /// Those of the others, sorted by the hash of the key.
@@ -34,7 +36,8 @@ impl<'s> Span<'s> {
         }
         by_id.sort_unstable();
         by_hash.sort_unstable();
-        Ok(Span { segments: segments.iter().map(|segment| (segment, OnceCell::new())).collect(), by_id, by_hash })
+        let segments = segments.iter().map(|segment| (segment, OnceCell::new())).collect();
+        Ok(Span { segments, offsets: committed + 1..=end, by_id, by_hash })
     }
 
     /// Returns the offset of the first message in the lease that has this transaction id.
@@ -49,6 +52,13 @@ impl<'s> Span<'s> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the first and the last of these offsets that the span has messages for. It has none that retention has deleted.
+    pub fn stored_in(&self, offsets: &RangeInclusive<Offset>) -> Option<(Offset, Offset)> {
+        let first = self.segments.first()?.0.base.max(*offsets.start()).max(*self.offsets.start());
+        let last = *offsets.end().min(self.offsets.end());
+        (first <= last).then_some((first, last))
     }
 
     /// Returns `None` if no segment of the lease has this offset.

@@ -2,15 +2,9 @@
 //! a state of the database that lacks the data which was committed with it.
 #![allow(unsafe_code)]
 
-use crate::pg::process::unbound::standard_ExecutorEnd;
 use crate::pg::process::xact;
 use crate::pg::values::row::Origin;
 use pgrx::pg_sys;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
-/// Whether a statement has ended in this transaction. That is unknown, and so assumed, for the one that loads the library.
-static HAS_EARLIER_STATEMENT: AtomicBool = AtomicBool::new(true);
-static mut NEXT_HOOK: pg_sys::ExecutorEnd_hook_type = None;
 
 /// The snapshot of the calling statement. It is valid until the SQL function returns or commits.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,12 +14,8 @@ impl StatementSnapshot {
     /// For callers that read nothing else with the messages.
     pub const SEES_ALL: Self = Self(None);
 
-    /// Call this before the function runs a statement of its own. A snapshot that an earlier statement has taken for the
-    /// whole transaction sees everything here, because such a transaction would never get a new message.
+    /// Call this before the function runs a statement of its own.
     pub fn of_caller() -> Self {
-        if xact::old_snapshot() && HAS_EARLIER_STATEMENT.load(Relaxed) {
-            return Self::SEES_ALL;
-        }
         // SAFETY: these functions only read the state of this backend.
         unsafe {
             let snapshot = pg_sys::ActiveSnapshotSet().then(|| pg_sys::GetActiveSnapshot());
@@ -76,22 +66,4 @@ impl StatementSnapshot {
         // SAFETY: the snapshot stays active during the call of the SQL function.
         unsafe { !pg_sys::XidInMVCCSnapshot(xid, snapshot) || pg_sys::TransactionIdIsCurrentTransactionId(xid) }
     }
-}
-
-pub(in crate::pg) fn end_transaction() {
-    HAS_EARLIER_STATEMENT.store(false, Relaxed);
-}
-
-pub fn register() {
-    // SAFETY: the hook calls the one that was installed before it, and the process has only one thread.
-    unsafe {
-        NEXT_HOOK = pg_sys::ExecutorEnd_hook;
-        pg_sys::ExecutorEnd_hook = Some(on_executor_end);
-    }
-}
-
-unsafe extern "C-unwind" fn on_executor_end(query: *mut pg_sys::QueryDesc) {
-    HAS_EARLIER_STATEMENT.store(true, Relaxed);
-    // SAFETY: an error may jump over this function, because it has no value with a destructor.
-    unsafe { NEXT_HOOK.unwrap_or(standard_ExecutorEnd)(query) }
 }

@@ -10,7 +10,7 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
-use crate::pg::commit::{append_offers, commit_durability, early_release, statement_snapshot, turn};
+use crate::pg::commit::{append_offers, commit_durability, early_release, turn};
 pub(in crate::pg) use crate::pg::process::xact::wait_for;
 pub use crate::pg::process::xact::{nest_level, old_snapshot};
 use crate::pg::process::{clock, error, interrupts, report, unbound};
@@ -318,11 +318,7 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
-        _ if !IS_USED.load(Relaxed) => {
-            if matches!(event, XACT_EVENT_COMMIT | XACT_EVENT_ABORT | XACT_EVENT_PREPARE) {
-                statement_snapshot::end_transaction();
-            }
-        }
+        _ if !IS_USED.load(Relaxed) => {}
         // This skips a commit, too. An exiting process commits the drop of its temporary tables, and must not store the
         // pushes of the transaction that it has just aborted.
         _ if interrupts::is_exiting() => {
@@ -383,7 +379,6 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
     rollback_times::end_transaction();
-    statement_snapshot::end_transaction();
     with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
 

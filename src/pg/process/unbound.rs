@@ -30,7 +30,6 @@ unsafe extern "C-unwind" {
     pub(in crate::pg) fn die(signal: c_int);
     /// Raises no error.
     pub(in crate::pg) fn hash_bytes(bytes: *const u8, length: c_int) -> u32;
-    /// Every statement comes to these two, so they are spared the cost of a guard. Only a hook without destructors may call them.
+    /// Every statement comes here, so it is spared the cost of a guard. Only a hook without destructors may call it.
     pub(in crate::pg) fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
-    pub(in crate::pg) fn standard_ExecutorEnd(query: *mut QueryDesc);
 }

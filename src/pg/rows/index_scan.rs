@@ -200,6 +200,10 @@ impl Table {
 }
 
 impl<'t> Scan<'t> {
+    pub fn table(&self) -> &'t Table {
+        self.table
+    }
+
     fn new(
         table: &'t Table,
         index: usize,

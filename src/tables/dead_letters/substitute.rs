@@ -28,7 +28,7 @@ pub struct Substitute {
     /// The offset of the original message.
     pub place: Offset,
     pub replay_at: Option<Offset>,
-    /// `None` if the message was dropped without a dead letter.
+    /// `None` if the message was dropped without a dead letter, and in a reservation that blocks nothing.
     pub dlq_id: Option<DeadLetterId>,
     /// Whether it stands in the place. An untaken replay is delivered at its own offset.
     pub is_taken: bool,
@@ -56,13 +56,18 @@ impl Substitute {
         Self { replay_at: Some(offset), ..Self::empty(Offset::BEFORE_FIRST, None) }
     }
 
-    /// The dead letter will block the key when the cursor reaches this place.
-    pub fn reservation(place: Offset, dlq_id: DeadLetterId) -> Self {
-        Self { is_taken: false, ..Self::empty(place, Some(dlq_id)) }
+    /// The message has had its final failure ahead of the cursor. The dead letter `blocking` will block the key when the
+    /// cursor reaches this place. Without one, the cursor only passes it.
+    pub fn reservation(place: Offset, blocking: Option<DeadLetterId>) -> Self {
+        Self { is_taken: false, ..Self::empty(place, blocking) }
+    }
+
+    pub fn is_reservation(&self) -> bool {
+        !self.is_taken && self.replay_at.is_none()
     }
 
     pub fn reserved_for(&self) -> Option<DeadLetterId> {
-        self.dlq_id.filter(|_| !self.is_taken && self.replay_at.is_none())
+        self.dlq_id.filter(|_| self.is_reservation())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -187,9 +192,13 @@ impl<'a> Substitutes<'a> {
         decisions.map(|one| one.replay_at).max_by_key(|offset| offset.unwrap_or(Offset::MAX)).unwrap_or(Some(place))
     }
 
+    pub fn reservation(self, place: Offset) -> Option<Substitute> {
+        self.of_places(place..=place).into_iter().find(Substitute::is_reservation)
+    }
+
     /// Returns the dead letter for which a place is reserved.
     pub fn reserved_for(self, place: Offset) -> Option<DeadLetterId> {
-        self.of_places(place..=place).iter().find_map(Substitute::reserved_for)
+        self.reservation(place)?.dlq_id
     }
 
     /// Returns the row that the closing of a dead letter has written.

@@ -9,6 +9,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
+use pgrx::pg_sys::BOOLOID;
 use queen_core::id::lease_id;
 use queen_core::id::unix_time;
 use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
@@ -54,6 +55,8 @@ pub struct Delivery {
     /// Whether the messages were in a batch that has failed, so that a subscriber gets them one by one. It matters only until
     /// they have a failure of their own, and is stored as a `failing_since` without `failures`.
     pub is_split: bool,
+    /// Whether the next pop of the message takes no other, because it has failed with a batch in which any could be the bad one.
+    pub comes_alone: bool,
     /// Whether this session's current transaction has written this row of the table `delivery`.
     pub is_own: bool,
     /// Physical position of the delivery's table row, or `None` if the delivery is not stored yet.
@@ -76,6 +79,7 @@ impl Delivery {
             deferrals: 0,
             failing_since: None,
             is_split: false,
+            comes_alone: false,
             is_own: false,
             tid: None,
             origin: Origin::NONE,
@@ -108,11 +112,18 @@ pub(in crate::tables) fn leases_in(gid: GroupNo, pid: PartitionNo) -> [Key<'stat
 }
 
 pub(in crate::tables) fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
-    let delivery = scan.forward().map(|row| from_row(&row))?;
+    let table = scan.table();
+    let delivery = scan.forward().map(|row| from_row(table, &row))?;
     Some(Delivery { is_own: scan.is_own(), ..delivery })
 }
 
-fn from_row(row: &Row<'_>) -> Delivery {
+/// An update may have added this column behind an administrator's.
+fn comes_alone_column(table: &Table) -> Column<Option<bool>> {
+    let found = table.added_column("comes_alone", BOOLOID);
+    found.unwrap_or_else(|| pgrx::error!("table queen.delivery has lost its column comes_alone"))
+}
+
+fn from_row(table: &Table, row: &Row<'_>) -> Delivery {
     let failures = row.get(FAILURES);
     let failing_since = row.get(FAILING_SINCE);
     Delivery {
@@ -127,6 +138,7 @@ fn from_row(row: &Row<'_>) -> Delivery {
         deferrals: row.get(DEFERRALS),
         failing_since: failing_since.filter(|_| failures > 0),
         is_split: failing_since.is_some() && failures == 0,
+        comes_alone: row.has_value_from(table.columns_by_position()) && !row.is_null(comes_alone_column(table)),
         is_own: false,
         tid: Some(row.tid),
         origin: row.origin,
@@ -158,7 +170,7 @@ pub fn show_until_commit(tables: &Tables, delivery: &Delivery) {
 }
 
 fn insert_row(table: &Table, delivery: &Delivery, due_at: Timestamp) -> Tid {
-    table.insert_next_state(&[
+    let row = [
         delivery.gid.into(),
         delivery.pid.into(),
         Value::Time(due_at),
@@ -169,7 +181,14 @@ fn insert_row(table: &Table, delivery: &Delivery, due_at: Timestamp) -> Tid {
         Value::Int4(delivery.failures),
         Value::Int4(delivery.deferrals),
         Value::opt_time(delivery.failing_since.or(delivery.is_split.then_some(due_at))),
-    ])
+    ];
+    if !delivery.comes_alone {
+        return table.insert_next_state(&row);
+    }
+    let mut row = row.to_vec();
+    row.resize(comes_alone_column(table).position(), Value::Null);
+    row.push(Value::Bool(true));
+    table.insert_next_state(&row)
 }
 
 /// Deletes a row of the table `delivery` that the caller has locked.
@@ -184,7 +203,8 @@ pub fn delete(tables: &Tables, delivery: &Delivery) {
 pub fn delete_if_unchanged(tables: &Tables, stored: &Delivery) -> bool {
     let key = |one: &Delivery| (one.lease, one.pid, one.first, one.last);
     let is_same = |found: Delivery| key(&found) == key(stored) && found.is_leased(clock::now());
-    stored.tid.is_some_and(|tid| tables.delivery().borrow().delete_if(tid, |row| is_same(from_row(row))))
+    let table = tables.delivery().borrow();
+    stored.tid.is_some_and(|tid| table.delete_if(tid, |row| is_same(from_row(&table, row))))
 }
 
 /// Locks a row of the table `delivery`, so that the caller can delete or replace it. Returns `Gone` if another
@@ -256,7 +276,7 @@ pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: Offset) 
     let resting = [eq(1, Value::Null), eq(2, gid), eq(3, pid), upto];
     let mut scan = table.scan(BY_LEASE, &resting, Visibility::LatestSnapshot);
     // Deliveries do not overlap, so only the last one that begins by the offset can contain it.
-    let nearest = scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset));
+    let nearest = scan.backward().map(|row| from_row(&table, &row)).filter(|one| one.contains(offset));
     nearest.map(|one| Delivery { is_own: scan.is_own(), ..one }).or_else(|| {
         let mut scan = scan.then(BY_PARTITION, &leases_in(gid, pid));
         std::iter::from_fn(|| read(&mut scan)).find(|one| one.contains(offset))
@@ -275,7 +295,7 @@ pub fn leased_and_holding(
     for offset in offsets {
         let upto = cmp(4, Compare::LessOrEqual, offset);
         scan = scan.then(BY_LEASE, &[eq(1, Value::Null), eq(2, gid), eq(3, pid), upto]);
-        found.extend(scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset)));
+        found.extend(scan.backward().map(|row| from_row(&table, &row)).filter(|one| one.contains(offset)));
     }
     found
 }

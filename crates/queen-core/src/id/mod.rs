@@ -14,7 +14,8 @@
 //! gives the exact number of microseconds, because one microsecond is more than one unit.
 //!
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
-//! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
+//! key of the partition (36 bits), so that the cursor with this lease can be found without an index. A microsecond has
+//! at least four values, of which a lease id takes the one of its [`LeaseKind`].
 
 use crate::types::{GroupNo, Id, LeaseId, MessageId, PartitionId, PartitionNo, Timestamp};
 use std::cell::RefCell;
@@ -176,6 +177,34 @@ pub fn partition_id(partition: PartitionNo) -> PartitionId {
 pub fn lease_id(unix_micros: u64, group: GroupNo, partition: PartitionNo) -> LeaseId {
     let cursor = (group.raw() as u128) << PARTITION_BITS | partition.raw() as u128 & PARTITION_MASK;
     LeaseId::new(id_at(unix_micros, cursor & COUNTER_MASK))
+}
+
+/// The function that has made a lease, which tells how its consumer reports failures.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LeaseKind {
+    /// Any other pop. Its consumer may fail a whole batch because of one message.
+    Plain = 0,
+    /// `pop_jobs`, whose worker judges each job.
+    Jobs = 1,
+    /// `pop_events`, whose subscriber splits a failed batch itself.
+    Events = 2,
+}
+
+impl LeaseKind {
+    /// Returns the result of [`lease_id`] as that of a lease of this kind. Its time stays the same.
+    pub fn mark(self, lease: LeaseId) -> LeaseId {
+        LeaseId::new(lease.raw() + ((self as u128) << 64))
+    }
+
+    /// Returns the kind with which a lease id is marked.
+    pub fn of(lease: LeaseId) -> Self {
+        let scaled = (lease.raw() >> 64) as u64 & 0xfff;
+        match scaled - (scaled * 1000 / 4096 * 4096).div_ceil(1000) {
+            1 => Self::Jobs,
+            2 => Self::Events,
+            _ => Self::Plain,
+        }
+    }
 }
 
 /// Returns the keys of the group and the partition that a lease id contains. The result has no meaning if the id is not

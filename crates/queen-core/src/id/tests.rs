@@ -147,3 +147,16 @@ fn ids_keep_their_tag_and_increase_if_the_tag_changes_within_a_microsecond() {
     }
     assert_eq!(PartitionTag::of(MessageId::new(id_at(5_000_000, TAGGED - 1))), None);
 }
+
+#[test]
+fn a_lease_id_has_its_kind_in_each_microsecond() {
+    let ids = (GroupNo::new(5), PartitionNo::new(7));
+    for at in 1_760_000_000_123_000..1_760_000_000_124_001 {
+        let unmarked = lease_id(at, ids.0, ids.1);
+        assert_eq!(LeaseKind::of(unmarked), LeaseKind::Plain);
+        for kind in [LeaseKind::Plain, LeaseKind::Jobs, LeaseKind::Events] {
+            let id = kind.mark(unmarked);
+            assert_eq!((LeaseKind::of(id), unix_micros(id), cursor_of_lease(id)), (kind, Some(at), ids));
+        }
+    }
+}

@@ -20,6 +20,8 @@ pub struct AckItem {
     pub status: Status,
     /// The status word that the client has sent, if the word is unknown. `status` is then [`Status::Failed`].
     pub unknown_status: Option<String>,
+    /// Whether the client has sent a status. Otherwise `status` is [`Status::Completed`].
+    pub has_status: bool,
     /// Id of the lease.
     pub lease_id: Option<String>,
     /// The error text, after [`clean_error_text`].
@@ -143,6 +145,7 @@ pub(super) fn item(index: usize, fields: [Option<&str>; 8]) -> Result<AckItem, P
         transaction_id: text(transaction_id, "transactionId must be a string")?,
         partition_id: text(partition_id, "partitionId must be a string")?,
         status: Status::parse_or_failed(status.as_deref()),
+        has_status: status.is_some(),
         unknown_status: status.filter(|_| known.is_none()),
         lease_id: text(lease_id, "leaseId must be a string")?.filter(|id| !id.is_empty()),
         error: free_text(error),

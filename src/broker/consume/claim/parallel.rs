@@ -14,7 +14,7 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::position::delivery::{self, Delivery, Due};
 use crate::tables::storage::segment;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
-use queen_core::delivery::limit::History;
+use queen_core::delivery::limit::{Allowed, History};
 use queen_core::types::{Offset, Timestamp};
 use std::cell::Cell;
 
@@ -107,9 +107,10 @@ impl Pop<'_, '_> {
         self.is_alone || self.key_error.is_some() || self.request.budget.is_spent()
     }
 
-    /// Returns whether this message gets a lease of its own, so that a crash can be blamed on it.
+    /// Returns whether this message gets a lease of its own, so that a crash or a failure can be blamed on it.
     fn must_come_alone(&self, due: &Delivery) -> bool {
-        self.request.budget.isolates(history(due).allowed(self.consumer.options().max_deliveries))
+        let limit = self.consumer.options().max_deliveries;
+        self.request.budget.isolates(if due.comes_alone { Allowed::Alone } else { history(due).allowed(limit) })
     }
 
     /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, that holds from the first
@@ -235,6 +236,7 @@ impl Pop<'_, '_> {
             }
             if is_single && !self.batches.is_empty() {
                 self.is_alone = true;
+                self.request.budget.has_lone_message |= delivery.comes_alone && self.must_come_alone(&delivery);
             }
         }
         let reads_on = due.more && has_read_in_vain && !self.is_complete();
@@ -284,8 +286,15 @@ impl Pop<'_, '_> {
     fn add(&mut self, found: Messages, state: &Delivery) {
         let attempts = state.attempts.saturating_add(1);
         let lease = self.request.lease(self.consumer, &found, self.now);
-        let popped =
-            Delivery { due_at: self.now, first: found.first, last: found.last, lease: None, attempts, ..*state };
+        let popped = Delivery {
+            due_at: self.now,
+            first: found.first,
+            last: found.last,
+            lease: None,
+            attempts,
+            comes_alone: false,
+            ..*state
+        };
         if let Some(lease) = &lease {
             let leased = Delivery { due_at: lease.expires_at, lease: Some(lease.id), ..popped };
             let delivery = delivery_hints::store_delivery(self.consumer, &leased);

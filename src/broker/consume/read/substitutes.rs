@@ -57,14 +57,14 @@ impl Reader<'_> {
     fn pass_original(&self, range: &mut Range<'_>, found: &mut Messages) -> bool {
         let key = self.consumer.substitutes();
         let rows = key.of_places(found.first..=found.last);
-        let is_replaced = |one: &&Substitute| one.is_taken || one.reserved_for().is_some() || key.can_take(one);
+        let is_replaced = |one: &&Substitute| one.is_taken || one.is_reservation() || key.can_take(one);
         let Some(place) = rows.iter().find(is_replaced).map(|one| one.place) else { return false };
         if place > found.first {
             found.narrow(found.first, place - 1);
             return false;
         }
         self.enter(range, place);
-        if !matches!(range.detour, Some(Detour::Block(_))) {
+        if !rows.iter().any(|one| one.place == place && one.is_reservation()) {
             outcome::record(key.tables, key.group.gid, key.pid, place, place, Outcome::Skipped, None);
         }
         true
@@ -84,7 +84,7 @@ impl Reader<'_> {
     fn enter(&self, range: &mut Range<'_>, place: Offset) {
         let key = self.consumer.substitutes();
         range.skip_to(place);
-        if let Some(reservation) = key.of_places(place..=place).into_iter().find(|one| one.reserved_for().is_some()) {
+        if let Some(reservation) = key.reservation(place) {
             key.delete(reservation);
             range.detour = reservation.dlq_id.map(Detour::Block);
         } else {

@@ -115,7 +115,7 @@ impl Pops<'_> {
     }
 
     fn reads(&self, place: Offset) -> bool {
-        self.visits.contains(place) && (self.is_after_seek || self.consumer.substitutes().reserved_for(place).is_none())
+        self.visits.contains(place) && (self.is_after_seek || self.consumer.substitutes().reservation(place).is_none())
     }
 
     /// The replay for which the key waits overrules an earlier discard.

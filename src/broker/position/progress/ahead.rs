@@ -24,10 +24,10 @@ impl Consumer<'_> {
         }
     }
 
-    /// Returns the offsets behind `upto` that became dead letters together with an earlier one, in their order.
+    /// Returns the offsets behind `upto` whose messages have had their final failure, in their order.
     pub fn dead_ahead(&self, upto: Offset) -> Vec<Offset> {
         let ahead = self.substitutes().of_places(upto + 1..=Offset::MAX).into_iter();
-        ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect()
+        ahead.filter(|one| one.is_reservation()).map(|one| one.place).collect()
     }
 
     /// Returns the offsets behind `upto` that the group may have settled out of turn.

@@ -17,6 +17,7 @@ mod counting;
 #[cfg(test)]
 mod histories;
 mod narrowing;
+mod passing;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -199,6 +200,10 @@ pub struct Settlement {
     pub returned: Option<Returned>,
     /// Offset of the message that the caller must store as a dead letter, or `None` if no message became a dead letter.
     pub dead_letter: Option<Offset>,
+    /// Offset of the message that has become a dead letter, or is dropped.
+    pub final_failure: Option<Offset>,
+    /// The highest offset that the call has completed, or else that of the old cursor.
+    completed: Offset,
     /// How often the message in `dead_letter` had failed before its last failure. 0 if there is no dead letter.
     pub dead_letter_retries: i32,
     /// Whether these are the failures of an earlier message, although each message has its own.
@@ -337,6 +342,8 @@ pub fn settle(
         uncounted: (last_paying < window.through).then(|| last_paying + 1..=window.through),
         returned: accepted_failure.and_then(|(_, status)| policy.returned(status, completed, window.through)),
         dead_letter: outcome.final_failure.filter(|_| outcome.is_dead_letter),
+        final_failure: outcome.final_failure,
+        completed,
         dead_letter_retries: if outcome.is_dead_letter { failures } else { 0 },
         dead_letter_was_behind: narrowing.is_some() && outcome.final_failure.is_some_and(|at| at > first),
         yields_turn: narrowing.is_some_and(|rule| rule.isolates_after(outcome.cursor.retries)),
@@ -393,6 +400,7 @@ impl Settlement {
             Some((_, last)) => counts.take_back(last),
             None => {}
         }
+        self.failure_ahead().into_iter().for_each(|failed| counts.forget_from(failed));
     }
 
     fn unchanged(cursor: &Cursor, results: Vec<AckResult>) -> Self {
@@ -402,6 +410,8 @@ impl Settlement {
             uncounted: None,
             returned: None,
             dead_letter: None,
+            final_failure: None,
+            completed: cursor.committed,
             dead_letter_retries: 0,
             dead_letter_was_behind: false,
             yields_turn: false,

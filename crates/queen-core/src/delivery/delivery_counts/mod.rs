@@ -163,6 +163,13 @@ impl DeliveryCounts {
         self.merge_surplus();
     }
 
+    /// Removes the counts of the offset `first` and all later ones, which then come as if they were new.
+    pub fn forget_from(&mut self, first: Offset) {
+        let kept = self.ranges.partition_point(|range| range.end < first - 1);
+        self.ranges.truncate(kept + 1);
+        self.ranges.iter_mut().for_each(|range| range.end = range.end.min(first - 1));
+    }
+
     /// Remembers a message until the next delivery, unless a count still tells of it.
     pub fn note_return(&mut self, returned: Returned) {
         self.returned = self.ranges.is_empty().then_some(returned);

@@ -86,7 +86,12 @@ impl RetryTiming {
 /// Returns whether a message can be retried after a failure with this reason and class, and with the error code that
 /// the consumer has reported.
 pub fn is_retryable(reason: &str, class: Class, reported_code: Option<&str>) -> bool {
-    !NON_RETRYABLE_REASONS.contains(&reason) && class.is_retryable() && reported_code != Some(EXHAUSTED)
+    class.is_retryable() && !is_given_up(reason, reported_code)
+}
+
+/// Returns whether the consumer itself has said that the message must not be retried, whatever the failure's class is.
+pub fn is_given_up(reason: &str, reported_code: Option<&str>) -> bool {
+    NON_RETRYABLE_REASONS.contains(&reason) || reported_code == Some(EXHAUSTED)
 }
 
 #[cfg(test)]

@@ -40,8 +40,10 @@ impl Content {
     }
 
     fn ahead(consumer: &Consumer<'_>, place: Offset) -> Self {
-        if let Some(id) = consumer.substitutes().reserved_for(place) {
-            return Self::of_dead_letter(consumer, place, id);
+        if let Some(reservation) = consumer.substitutes().reservation(place) {
+            return reservation
+                .dlq_id
+                .map_or(Self::ClosedDeadLetter(None), |id| Self::of_dead_letter(consumer, place, id));
         }
         match consumer.substitutes().occupant(place) {
             _ if consumer.foreign_replays().contains(place) => Self::Foreign,
@@ -189,7 +191,7 @@ impl Plan {
             if let Verdict::Fail(offset) = step.verdict {
                 step.enter(key);
                 if let Some(id) = messages.file(offset, &past(offset), Followers::Wait)? {
-                    key.insert(Substitute::reservation(step.place, id));
+                    key.insert(Substitute::reservation(step.place, Some(id)));
                 }
             }
         }
@@ -206,10 +208,7 @@ impl Step {
     /// Changes the substitutes as a pop that reaches the place.
     fn enter(&self, key: Substitutes<'_>) {
         let place = self.place;
-        key.of_places(place..=place)
-            .into_iter()
-            .filter(|one| one.reserved_for().is_some())
-            .for_each(|one| key.delete(one));
+        key.of_places(place..=place).into_iter().filter(Substitute::is_reservation).for_each(|one| key.delete(one));
         match self.content {
             Content::ClosedDeadLetter(Some(decision)) => {
                 blocked::overrule_discards(key, decision);

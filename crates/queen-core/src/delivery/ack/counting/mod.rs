@@ -17,10 +17,10 @@ pub enum Counting {
     PerMessage,
 }
 
-/// Which subscribers read a group.
+/// Whether a subscriber has a lease, and what the subscribers of its group expect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subscribers {
-    /// Its consumers are workers or plain pops.
+    /// A worker or a plain pop has it.
     None,
     /// All of them rely on order.
     Ordered,

@@ -1,0 +1,91 @@
+//! Stores the messages that a lease has completed in passing, for as long as their consumer may still report on them.
+
+use crate::pg::calls::spi;
+use crate::pg::process::{clock, interrupts};
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
+use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
+
+const LEASE_ID: Column<LeaseId> = Column::at(2);
+const FIRST_OFFSET: Column<Offset> = Column::at(3);
+const LAST_OFFSET: Column<Offset> = Column::at(4);
+const EXPIRES_AT: Column<Timestamp> = Column::at(5);
+const ATTEMPTS: Column<i32> = Column::at(6);
+
+/// Consecutive messages of one lease.
+#[derive(Clone, Copy)]
+pub struct Passed {
+    pub lease: LeaseId,
+    pub first: Offset,
+    pub last: Offset,
+    pub expires_at: Timestamp,
+    pub attempts: i32,
+}
+
+fn from_row(row: &Row<'_>) -> (Tid, Passed) {
+    let passed = Passed {
+        lease: row.get(LEASE_ID),
+        first: row.get(FIRST_OFFSET),
+        last: row.get(LAST_OFFSET),
+        expires_at: row.get(EXPIRES_AT),
+        attempts: row.get(ATTEMPTS),
+    };
+    (row.tid, passed)
+}
+
+pub fn insert(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), passed: &Passed) {
+    tables.passed_message().borrow().insert(&[
+        gid.into(),
+        pid.into(),
+        passed.lease.into(),
+        passed.first.into(),
+        passed.last.into(),
+        Value::Time(passed.expires_at),
+        Value::Int4(passed.attempts),
+    ]);
+}
+
+/// Locks and returns the rows of a lease, in the order of their offsets.
+pub fn lock(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), lease: LeaseId) -> Vec<(Tid, Passed)> {
+    let table = tables.passed_message().borrow();
+    loop {
+        let rows: Vec<_> = {
+            let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, lease)], Visibility::LatestSnapshot);
+            std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).collect()
+        };
+        if rows.iter().all(|&(tid, _)| table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held) {
+            return rows;
+        }
+        interrupts::check();
+    }
+}
+
+/// Deletes a row that [`lock`] has returned.
+pub fn delete(tables: &Tables, tid: Tid) {
+    tables.passed_message().borrow().delete(tid);
+}
+
+/// Keeps the rows of a lease that has been renewed.
+pub fn extend(tables: &Tables, ids: (GroupNo, PartitionNo), lease: LeaseId, expires_at: Timestamp) {
+    for (tid, passed) in lock(tables, ids, lease) {
+        delete(tables, tid);
+        insert(tables, ids, &Passed { expires_at, ..passed });
+    }
+}
+
+/// Returns the first offset of the oldest lease on which a report may still come.
+pub fn first_awaited(tables: &Tables, (gid, pid): (GroupNo, PartitionNo)) -> Option<Offset> {
+    let (table, now) = (tables.passed_message().borrow(), clock::now());
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid)], Visibility::LatestSnapshot);
+    let mut rows = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row).1));
+    rows.find(|passed| passed.expires_at > now).map(|passed| passed.first)
+}
+
+pub fn remove_expired() {
+    let statement = "DELETE FROM queen.passed_message WHERE ctid = ANY (ARRAY( \
+        SELECT ctid FROM queen.passed_message WHERE expires_at <= $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting expired leases", statement, &[spi::time(clock::now())]);
+}
