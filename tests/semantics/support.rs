@@ -205,22 +205,25 @@ impl Db {
         self.ack_with(batch, id, status, &batch.lease, "NULL").await
     }
 
-    /// As [`Self::ack`], and completes the earlier messages of the batch, which the ordered engine does by itself.
+    /// As [`Self::ack`], after completing each earlier message of the batch.
     pub async fn ack_through(&self, batch: &Batch, id: &str, status: &str) -> String {
-        if Engine::current() == Some(Engine::Parallel) {
-            for earlier in batch.ids.split(' ').take_while(|earlier| *earlier != id) {
-                self.ack(batch, earlier, "completed").await;
-            }
+        for earlier in batch.ids.split(' ').take_while(|earlier| *earlier != id) {
+            self.ack(batch, earlier, "completed").await;
         }
         self.ack(batch, id, status).await
     }
 
-    /// As [`Self::ack`], but without a lease id.
-    pub async fn ack_without_lease(&self, batch: &Batch, id: &str, status: &str) -> String {
-        self.ack_with(batch, id, status, "", "NULL").await
+    /// As [`Self::ack`], but as Queen MQ's routes do it: in an ordered partition, this settles the earlier messages too.
+    pub async fn ack_as_queen_mq(&self, batch: &Batch, id: &str, status: &str) -> String {
+        self.ack_all_as_queen_mq(batch, &[(id, status)]).await
     }
 
-    /// As [`Self::ack`], with another lease id (empty: none) and an error, written as in SQL.
+    /// As [`Self::ack_as_queen_mq`], but without a lease id.
+    pub async fn ack_without_lease(&self, batch: &Batch, id: &str, status: &str) -> String {
+        self.ack_as_queen_mq(&Batch { lease: String::new(), ..batch.clone() }, id, status).await
+    }
+
+    /// As [`Self::ack`], with another lease id and an error, written as in SQL.
     pub async fn ack_with(&self, batch: &Batch, id: &str, status: &str, lease: &str, error: &str) -> String {
         self.rows(&format!(
             "SELECT {} FROM queen.ack({}, {}, {}, {}, {}::uuid, {error}) a",
@@ -229,7 +232,7 @@ impl Db {
             quote(id),
             quote(status),
             quote(&batch.group),
-            if lease.is_empty() { "NULL".to_owned() } else { quote(lease) },
+            quote(lease),
         ))
         .await
     }
@@ -241,6 +244,24 @@ impl Db {
             verdict_columns("a"),
             quote(&ack_items(batch, items)),
             quote(&batch.group)
+        ))
+        .await
+    }
+
+    /// As [`Self::ack_all`], with `ack_batch_json`.
+    pub async fn ack_all_as_queen_mq(&self, batch: &Batch, items: &[(&str, &str)]) -> String {
+        self.verdicts_as_queen_mq(&ack_items(batch, items), &batch.group).await
+    }
+
+    /// Calls `ack_batch_json` with these items. Returns one verdict per line.
+    pub async fn verdicts_as_queen_mq(&self, items: &str, group: &str) -> String {
+        self.rows(&format!(
+            r#"SELECT {} FROM json_to_recordset(queen.ack_batch_json({}, {})::json)
+                   a (success bool, error text, "leaseReleased" bool, dlq bool, dropped bool, noop bool),
+                   LATERAL (SELECT a."leaseReleased" AS lease_released) renamed"#,
+            verdict_columns("a"),
+            quote(items),
+            quote(group)
         ))
         .await
     }

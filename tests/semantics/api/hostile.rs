@@ -204,7 +204,7 @@ async fn malformed_ids_in_json_arguments_change_nothing() {
     db.push("q", "a").await;
     let batch = db.pop("'q'").await;
     let (partition, lease) = (&batch.partition_id, &batch.lease);
-    for (item, verdict) in [
+    for (mut item, verdict) in [
         (json!({"transactionId": "a", "partitionId": ""}), "no: partitionId is not a UUID"),
         (json!({"transactionId": "a", "partitionId": "x".repeat(10_000)}), "no: partitionId is not a UUID"),
         (json!({"transactionId": "a", "partitionId": "'; DROP"}), "no: partitionId is not a UUID"),
@@ -214,6 +214,8 @@ async fn malformed_ids_in_json_arguments_change_nothing() {
         (json!({"transactionId": null, "partitionId": partition, "leaseId": lease}), UNRESOLVABLE),
         (json!({"transactionId": "x".repeat(100_000), "partitionId": partition, "leaseId": lease}), UNRESOLVABLE),
     ] {
+        assert_eq!(db.verdicts_as_queen_mq(&json!([item]).to_string(), &batch.group).await, verdict);
+        item.as_object_mut().unwrap().entry("leaseId").or_insert(json!(lease));
         let sql =
             format!("SELECT {} FROM queen.ack_batch({}) a", verdict_columns("a"), quote(&json!([item]).to_string()));
         assert_eq!(db.rows(&sql).await, verdict);

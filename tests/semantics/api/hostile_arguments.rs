@@ -15,8 +15,8 @@ async fn null_for_an_optional_argument_means_its_default() {
     assert_ne!(batch.lease, "", "auto_ack is off");
     let verdict = db
         .rows(&format!(
-            "SELECT success, lease_released FROM queen.ack('{}', '{}', NULL, NULL, NULL, NULL, NULL)",
-            batch.partition_id, batch.ids
+            "SELECT success, lease_released FROM queen.ack('{}', '{}', NULL, NULL, '{}', NULL, NULL)",
+            batch.partition_id, batch.ids, batch.lease
         ))
         .await;
     assert_eq!(verdict, "t|t");

@@ -94,7 +94,9 @@ async fn deeply_nested_payloads_are_stored_or_refused() {
                 format!(r#"SELECT queen.push_batch('[{{"queue":"q","payload":{payload}}}]')"#),
                 format!(r#"SELECT queen.push_batch('[{{"queue":"q","payload":1,"headers":{{"a":{payload}}}}}]')"#),
                 format!(r#"SELECT queen.transaction('[{{"type":"push","queue":"q","payload":{payload}}}]')"#),
-                format!(r#"SELECT queen.ack_batch('[{{"transactionId":"a","partitionId":"x","error":{payload}}}]')"#),
+                format!(
+                    r#"SELECT queen.ack_batch('[{{"transactionId":"a","partitionId":"x","leaseId":"x","status":"failed","error":{payload}}}]')"#
+                ),
             ] {
                 if db.client.simple_query(&sql).await.is_err() {
                     // PostgreSQL refuses the nesting depth.

@@ -116,7 +116,13 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
     let record = ours.rows("SELECT id FROM queen.dlq()").await;
     let (partition, lease) = (batch.partition_id.as_str(), batch.lease.as_str());
     for status in ["completed", "failed", "retry", "dlq"] {
-        check_treated_as_unknown(&theirs, |p| format!("SELECT queen.ack('{p}', 'b', '{status}')"), partition).await;
+        let unleased = |p: &str| format!(r#"[{{"transactionId":"b","partitionId":"{p}","status":"{status}"}}]"#);
+        check_treated_as_unknown(
+            &theirs,
+            |p| format!("SELECT queen.ack_batch_json('{}', NULL)", unleased(p)),
+            partition,
+        )
+        .await;
         check_treated_as_unknown(
             &theirs,
             |p| format!("SELECT queen.ack('{p}', 'b', '{status}', lease_id => '{lease}')"),
@@ -127,7 +133,7 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
             &theirs,
             |p| {
                 format!(
-                    r#"SELECT queen.ack_batch('[{{"transactionId":"b","partitionId":"{p}","status":"{status}"}}]')"#
+                    r#"SELECT queen.ack_batch('[{{"transactionId":"b","partitionId":"{p}","leaseId":"{lease}","status":"{status}"}}]')"#
                 )
             },
             partition,
@@ -137,7 +143,7 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
             .await;
         check_treated_as_unknown(
             &theirs,
-            |p| format!(r#"SELECT t - 'transactionId' FROM queen.transaction('[{{"type":"ack","transactionId":"b","partitionId":"{p}","status":"{status}"}}]') t"#),
+            |p| format!(r#"SELECT t - 'transactionId' FROM queen.transaction('[{{"type":"ack","transactionId":"b","partitionId":"{p}","leaseId":"{lease}","status":"{status}"}}]') t"#),
             partition,
         )
         .await;

@@ -104,9 +104,9 @@ async fn a_pop_of_a_named_partition_does_not_create_the_queue() {
 async fn completing_the_last_message_completes_all() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
-    assert_eq!(db.ack(&batch, "m3", "completed").await, "ok released");
+    assert_eq!(db.ack_as_queen_mq(&batch, "m3", "completed").await, "ok released");
     assert_eq!(db.pop("'q', batch => 3").await.ids, "");
-    assert_eq!(db.ack(&batch, "m3", "completed").await, format!("{INVALID_LEASE} noop"));
+    assert_eq!(db.ack_as_queen_mq(&batch, "m3", "completed").await, format!("{INVALID_LEASE} noop"));
     assert_eq!(db.ack_without_lease(&batch, "m3", "completed").await, "ok noop");
     assert_eq!(db.ack_without_lease(&batch, "m3", "failed").await, ALREADY_COMMITTED);
 }

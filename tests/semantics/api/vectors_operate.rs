@@ -184,7 +184,7 @@ async fn unknown_and_malformed_ids_are_refused() {
     assert_eq!(db.sqlstate("SELECT queen.dlq_move_v1('not-a-uuid')").await, "22P02");
     let verdict = db
         .rows(&format!(
-            "SELECT {} FROM queen.ack_batch('[{{\"transactionId\":\"m1\",\"partitionId\":\"not-a-uuid\"}}]') a",
+            "SELECT {} FROM queen.ack_batch('[{{\"transactionId\":\"m1\",\"partitionId\":\"not-a-uuid\",\"leaseId\":\"x\"}}]') a",
             verdict_columns("a")
         ))
         .await;

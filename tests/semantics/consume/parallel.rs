@@ -199,7 +199,7 @@ async fn a_queue_in_use_can_become_parallel_but_not_ordered_again() {
     assert_eq!(db.pop(POP).await.ids, "", "the partition stays ordered until the lease ends");
     let cancel = "SELECT queen.cancel('q', message_id, 'g') FROM queen.messages('q') WHERE transaction_id = 'd'";
     assert_eq!(db.sqlstate(cancel).await, "22023");
-    assert_eq!(db.ack(&leased, "b", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&leased, "b", "completed").await, "ok released");
     assert_eq!(db.pop(POP).await.ids, "c");
     assert_eq!(db.pop(POP).await.ids, "d");
     assert_eq!(depth(&db).await, "0|2|2");

@@ -10,10 +10,10 @@ async fn messages_are_delivered_in_order_from_the_first_unacknowledged_one() {
     db.push("q", "d e").await;
     let first = db.pop("'q', batch => 2").await;
     assert_eq!(first.ids, "a b");
-    assert_eq!(db.ack(&first, "b", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&first, "b", "completed").await, "ok released");
     let second = db.pop("'q', batch => 2").await;
     assert_eq!(second.ids, "c d", "a batch can span segments");
-    assert_eq!(db.ack(&second, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&second, "d", "completed").await, "ok released");
     assert_eq!(db.pop("'q', batch => 2").await.ids, "e");
 }
 
@@ -153,7 +153,7 @@ async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     db.expire_leases().await;
     let batch = db.pop("'q', batch => 3").await;
     assert_eq!((batch.ids.as_str(), batch.attempt), ("b c", 5));
-    assert_eq!(db.ack(&batch, "c", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&batch, "c", "completed").await, "ok released");
     db.push("q", "d").await;
     assert_eq!(db.pop("'q'").await.attempt, 1, "a new message");
 }

@@ -110,7 +110,7 @@ async fn a_read_only_transaction_cannot_push_pop_or_acknowledge() {
         "SELECT queen.push_many('q', ARRAY['1']::jsonb[])".to_owned(),
         r#"SELECT queen.push_batch('[{"queue":"q","payload":1}]')"#.to_owned(),
         "SELECT * FROM queen.pop('q', 'g')".to_owned(),
-        format!("SELECT queen.ack('{}', 'a')", batch.partition_id),
+        format!("SELECT queen.ack('{}', 'a', lease_id => '{}')", batch.partition_id, batch.lease),
         format!("SELECT queen.ack_lease('{}')", batch.lease),
     ] {
         db.run("BEGIN READ ONLY").await;

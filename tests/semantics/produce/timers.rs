@@ -273,7 +273,7 @@ async fn a_transaction_schedules_and_cancels_only_as_a_whole() {
     let schedule =
         r#"{"op": "schedule", "queue": "q", "timerKey": "new", "delayMs": 60000, "txn": "t", "payload": "MQ=="}"#;
     let cancel = r#"{"op": "cancel", "queue": "q", "timerKey": "old"}"#;
-    let ack = r#"{"type": "ack", "transactionId": "x", "partitionId": "00000000-0000-7000-8000-000000000000"}"#;
+    let ack = r#"{"type": "ack", "transactionId": "x", "partitionId": "00000000-0000-7000-8000-000000000000", "leaseId": "x"}"#;
     db.run("SELECT queen.push('q', '1', delay => '1 hour', timer_key => 'old')").await;
     let call = |operations: &str| {
         let request = format!(r#"{{"operations": [{operations}], "timers": [{schedule}, {cancel}]}}"#);

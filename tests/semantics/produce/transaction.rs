@@ -9,6 +9,11 @@ async fn transaction(db: &Db, operations: Value) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
+async fn transaction_as_queen_mq(db: &Db, operations: Value) -> Value {
+    let text = db.rows(&format!("SELECT queen.transaction_json({})", quote(&operations.to_string()))).await;
+    serde_json::from_str(&text).unwrap()
+}
+
 /// Pushes message a to queue `in` and leases it to group `g`.
 async fn lease_one(db: &Db) -> Batch {
     db.push("in", "a").await;
@@ -96,8 +101,11 @@ async fn a_refused_ack_undoes_all_operations_but_not_the_callers_transaction() {
     for (refused, message) in [
         (ack(&batch, "nowhere"), "QTXN ack references unknown transactionId"),
         (stale, "invalid or expired lease"),
-        (json!({"type": "ack", "transactionId": "a", "partitionId": "no uuid"}), "partitionId is not a UUID"),
-        (json!({"type": "ack", "transactionId": "a"}), "partitionId is required"),
+        (
+            json!({"type": "ack", "transactionId": "a", "partitionId": "no uuid", "leaseId": batch.lease}),
+            "partitionId is not a UUID",
+        ),
+        (json!({"type": "ack", "transactionId": "a", "leaseId": batch.lease}), "partitionId is required"),
     ] {
         let response =
             transaction(&db, json!([{"type": "push", "queue": "out", "payload": 1}, ack(&batch, "a"), refused])).await;
@@ -118,7 +126,10 @@ async fn an_invalid_name_or_id_undoes_all_operations() {
         (json!({"type": "push", "queue": "", "payload": 1}), "invalid_name"),
         (json!({"type": "push", "queue": "out", "partition": "", "payload": 1}), "invalid_name"),
         (json!({"type": "push", "queue": "out", "payload": 1, "transactionId": ""}), "invalid_transaction_id"),
-        (json!({"type": "ack", "transactionId": "a", "partitionId": "x", "consumerGroup": " "}), "invalid_name"),
+        (
+            json!({"type": "ack", "transactionId": "a", "partitionId": "x", "leaseId": "x", "consumerGroup": " "}),
+            "invalid_name",
+        ),
     ] {
         let response = transaction(&db, json!([{"type": "push", "queue": "first", "payload": 1}, item])).await;
         assert_eq!((&response["success"], &response["reason"]), (&json!(false), &json!(reason)), "{item}");
@@ -165,8 +176,8 @@ async fn a_failure_needs_the_lease_id_in_its_ack_or_in_required_leases() {
     db.retry_at_once("in").await;
     let batch = lease_one(&db).await;
     let ack_without_lease = |status: &str| json!({"type": "ack", "transactionId": "a", "partitionId": batch.partition_id, "consumerGroup": "g", "status": status});
-    // Without the lease id, only completions are accepted.
-    let response = transaction(&db, json!([ack_without_lease("failed")])).await;
+    // Without the lease id, Queen MQ's route accepts only completions.
+    let response = transaction_as_queen_mq(&db, json!([ack_without_lease("failed")])).await;
     assert_eq!(response["success"], false, "{response}");
     assert_eq!(db.cursor("in", "g").await, "-1|0|t");
     let response =
@@ -174,7 +185,7 @@ async fn a_failure_needs_the_lease_id_in_its_ack_or_in_required_leases() {
     assert_eq!(response["success"], true, "{response}");
     assert_eq!(db.cursor("in", "g").await, "-1|1|f");
     db.pop("'in', 'g'").await;
-    let response = transaction(&db, json!([ack_without_lease("completed")])).await;
+    let response = transaction_as_queen_mq(&db, json!([ack_without_lease("completed")])).await;
     assert_eq!(response["success"], true, "{response}");
     assert_eq!(db.cursor("in", "g").await, "0|0|f");
 }
@@ -216,9 +227,9 @@ async fn acks_of_several_groups_and_partitions_can_be_combined() {
     let one = db.pop("'in', 'g', partition => 'p1', batch => 2, subscription_mode => 'all'").await;
     let two = db.pop("'in', 'g', partition => 'p2', subscription_mode => 'all'").await;
     let other = db.pop("'in', 'h', partition => 'p1', batch => 2, subscription_mode => 'all'").await;
-    let response = transaction(&db, json!([ack(&other, "a"), ack(&one, "b"), ack(&two, "a")])).await;
+    let response = transaction(&db, json!([ack(&other, "a"), ack(&one, "b"), ack(&two, "a"), ack(&one, "a")])).await;
     assert_eq!(response["success"], true, "{response}");
-    assert_eq!(db.cursor("in", "g").await, by_engine("1|0|f\n0|0|f", "-1|0|t\n0|0|f"));
+    assert_eq!(db.cursor("in", "g").await, "1|0|f\n0|0|f");
     assert_eq!(db.cursor("in", "h").await, "0|0|t");
 }
 
@@ -259,13 +270,13 @@ async fn pop_insert_push_and_ack_in_one_sql_transaction_are_atomic() {
 }
 
 #[queen_tests::on_both_engines]
-async fn a_push_beside_a_completion_that_settles_nothing_gets_a_warning() {
-    for (statuses, has_push, settled, is_warned) in [
-        (["failed", "completed"], true, by_engine([0, 0], [0, 1]), by_engine(true, false)),
-        (["failed", "completed"], false, by_engine([0, 0], [0, 1]), false),
-        (["completed", "failed"], true, [1, 0], false),
-        (["failed", "release"], true, [0, 0], false),
-        (["completed", "completed"], true, [1, 1], false),
+async fn a_push_beside_a_completion_that_settles_nothing_is_rejected() {
+    for (statuses, has_push, expected) in [
+        (["failed", "completed"], true, by_engine("ack_rejected|~|~", "~|0|1")),
+        (["failed", "completed"], false, by_engine("~|0|0", "~|0|1")),
+        (["completed", "failed"], true, "~|1|0"),
+        (["failed", "release"], true, "~|0|0"),
+        (["completed", "completed"], true, "~|1|1"),
     ] {
         let db = Db::new().await;
         db.push("in", "a b").await;
@@ -274,9 +285,7 @@ async fn a_push_beside_a_completion_that_settles_nothing_gets_a_warning() {
         operations.iter_mut().zip(statuses).for_each(|(ack, status)| ack["status"] = status.into());
         operations.extend(has_push.then(|| json!({"type": "push", "queue": "out"})));
         let call = format!("queen.transaction({})", quote(&json!(operations).to_string()));
-        let notices = db.notices(&format!("CREATE TABLE answer AS SELECT {call} -> 'results' AS results"));
-        let answer = db.rows("SELECT results -> 0 -> 'settled', results -> 1 -> 'settled' FROM answer").await;
-        assert_eq!(answer, format!("{}|{}", settled[0], settled[1]), "{statuses:?}");
-        assert_eq!(notices.contains("WARNING:  a completed message comes again"), is_warned, "{statuses:?}: {notices}");
+        let columns = "t ->> 'reason', t #> '{results,0,settled}', t #> '{results,1,settled}'";
+        assert_eq!(db.rows(&format!("SELECT {columns} FROM {call} t")).await, expected, "{statuses:?}");
     }
 }

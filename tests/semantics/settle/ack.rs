@@ -59,7 +59,7 @@ async fn without_a_lease_id_a_completion_never_skips_a_failure_of_the_same_call(
     let db = Db::new().await;
     let mut batch = leased(&db).await;
     batch.lease = String::new();
-    let verdicts = db.ack_all(&batch, &[("b", "failed"), ("a", "completed"), ("d", "completed")]).await;
+    let verdicts = db.ack_all_as_queen_mq(&batch, &[("b", "failed"), ("a", "completed"), ("d", "completed")]).await;
     assert_eq!(verdicts, format!("{INVALID_LEASE}\nok\nok"));
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "0|0|t");
 }
@@ -82,14 +82,18 @@ async fn a_failure_without_a_lease_id_does_not_change_an_expired_lease() {
 async fn without_a_lease_failures_are_refused_and_any_stored_message_can_be_completed() {
     let db = Db::new().await;
     let batch = leased(&db).await;
-    db.push("q", "e f").await;
+    db.push("q", "e f g").await;
     db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
     for status in ["failed", "retry", "dlq"] {
         assert_eq!(db.ack_without_lease(&batch, "a", status).await, NO_LEASE, "{status}");
     }
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|f");
-    assert_eq!(db.ack_without_lease(&batch, "e", "completed").await, "ok", "e was never leased");
-    assert_eq!(db.pop("'q', batch => 9").await.ids, "f");
+    assert_eq!(db.ack_without_lease(&batch, "f", "completed").await, INVALID_LEASE, "a to d were given back");
+    for id in batch.ids.split(' ') {
+        assert_eq!(db.ack_without_lease(&batch, id, "completed").await, "ok", "{id}");
+    }
+    assert_eq!(db.ack_without_lease(&batch, "f", "completed").await, "ok", "e and f were never leased");
+    assert_eq!(db.pop("'q', batch => 9").await.ids, "g");
 }
 
 #[queen_tests::on_both_engines]
@@ -160,9 +164,9 @@ async fn a_repeated_transaction_id_means_its_message_in_the_lease() {
 async fn completing_a_message_completes_those_before_it() {
     let db = Db::new().await;
     let batch = leased(&db).await;
-    assert_eq!(db.ack(&batch, "c", "completed").await, "ok");
+    assert_eq!(db.ack_as_queen_mq(&batch, "c", "completed").await, "ok");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "2|0|t");
-    assert_eq!(db.ack(&batch, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_as_queen_mq(&batch, "d", "completed").await, "ok released");
 }
 
 #[queen_tests::on_ordered_engine]
@@ -265,7 +269,12 @@ async fn an_ack_returns_how_many_messages_it_settled() {
     let ack = |id: &str| {
         format!("SELECT settled FROM queen.ack('{}', '{id}', lease_id => '{}')", batch.partition_id, batch.lease)
     };
-    assert_eq!(db.rows(&ack("c")).await, "3");
+    assert_eq!(db.rows(&ack("a")).await, "1");
+    let cursor_commit = serde_json::json!([
+        {"type": "ack", "transactionId": "c", "partitionId": batch.partition_id, "leaseId": batch.lease},
+    ]);
+    let as_queen_mq = format!("SELECT queen.transaction_json('{cursor_commit}')::json #>> '{{results,0,settled}}'");
+    assert_eq!(db.rows(&as_queen_mq).await, "2");
     assert_eq!(db.rows(&ack("a")).await, "0", "it was settled before");
     let items = crate::support::ack_items(&batch, &[("e", "completed"), ("d", "completed")]);
     assert_eq!(db.rows(&format!("SELECT settled FROM queen.ack_batch('{items}')")).await, "1\n1");
@@ -273,7 +282,7 @@ async fn an_ack_returns_how_many_messages_it_settled() {
     let batch = db.pop("'q', batch => 2").await;
     let nack =
         |id: &str, status: &str| format!("SELECT settled FROM queen.nack('{}', '{id}', 'no', '{status}')", batch.lease);
-    assert_eq!(db.rows(&nack("g", "dlq")).await, "2");
+    assert_eq!(db.rows(&nack("g", "dlq")).await, "1", "f comes again");
 }
 
 #[queen_tests::on_both_engines]
@@ -295,9 +304,10 @@ async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
         db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await,
         format!("{INVALID_LEASE} noop")
     );
-    // Without a lease id, it applies to queue mode.
-    let unleased = format!("SELECT {verdict} FROM queen.ack('{}', 'c') a", batch.partition_id);
-    assert_eq!(db.rows(&unleased).await, "no: consumer not found");
+    // Without a lease id, as Queen MQ's routes allow, it applies to queue mode.
+    let unleased = serde_json::json!([{"transactionId": "c", "partitionId": batch.partition_id}]);
+    let response = db.rows(&format!("SELECT queen.ack_batch_json('{unleased}', NULL)::json #>> '{{0,error}}'")).await;
+    assert_eq!(response, "consumer not found");
 }
 
 #[queen_tests::on_ordered_engine]
@@ -310,6 +320,6 @@ async fn the_delay_of_a_refused_failure_does_not_pause_the_partition() {
         {"transactionId": "a", "partitionId": batch.partition_id},
         {"transactionId": "b", "partitionId": batch.partition_id, "status": "failed", "delay": 3600},
     ]);
-    assert_eq!(db.rows(&format!("SELECT success FROM queen.ack_batch('{items}') ORDER BY index")).await, "t\nf");
+    assert_eq!(db.verdicts_as_queen_mq(&items.to_string(), QUEUE_MODE).await, format!("ok\n{NO_LEASE}"));
     assert_eq!(db.pop("'q'").await.ids, "b");
 }

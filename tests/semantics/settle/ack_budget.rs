@@ -50,8 +50,8 @@ async fn messages_completed_before_a_failure_are_not_redelivered() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     let batch = leased(&db).await;
-    let verdicts = db.ack_all(&batch, &[("b", "completed"), ("c", "failed")]).await;
-    assert_eq!(verdicts, "ok released\nok released");
+    let verdicts = db.ack_all(&batch, &[("a", "completed"), ("b", "completed"), ("c", "failed")]).await;
+    assert_eq!(verdicts, "ok released\nok released\nok released");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "1|1|f");
     assert_eq!(db.pop("'q', batch => 9").await.ids, "c d");
 }
@@ -80,7 +80,7 @@ async fn a_final_failure_completes_the_messages_before_it() {
         let db = Db::new().await;
         db.configure("q", options).await;
         let batch = leased(&db).await;
-        assert_eq!(db.ack(&batch, "c", status).await, verdict);
+        assert_eq!(db.ack_as_queen_mq(&batch, "c", status).await, verdict);
         assert_eq!(db.cursor("q", QUEUE_MODE).await, "2|0|f");
         assert_eq!(db.pop("'q', batch => 9").await.ids, "d");
     }
@@ -145,8 +145,11 @@ async fn expiry_release_renewal_and_status_retry_do_not_change_the_retry_count()
 #[queen_tests::on_ordered_engine]
 async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count() {
     for (method, sql) in [
-        ("with the lease", "SELECT queen.ack('<P>', 'b', lease_id => '<L>')"),
-        ("without", "SELECT queen.ack('<P>', 'b')"),
+        (
+            "with the lease",
+            "SELECT queen.ack('<P>', 'a', lease_id => '<L>'); SELECT queen.ack('<P>', 'b', lease_id => '<L>')",
+        ),
+        ("without", r#"SELECT queen.ack_batch_json('[{"partitionId":"<P>","transactionId":"b"}]', NULL)"#),
         ("the whole lease", "SELECT queen.ack_lease('<L>')"),
         (
             "a batch",
@@ -154,7 +157,8 @@ async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count()
         ),
         (
             "a transaction",
-            r#"SELECT queen.transaction('[{"type":"ack","partitionId":"<P>","transactionId":"b","leaseId":"<L>"}]')"#,
+            r#"SELECT queen.transaction('[{"type":"ack","partitionId":"<P>","transactionId":"a","leaseId":"<L>"},
+                                         {"type":"ack","partitionId":"<P>","transactionId":"b","leaseId":"<L>"}]')"#,
         ),
     ] {
         let db = Db::new().await;
@@ -178,7 +182,7 @@ async fn a_partial_completion_keeps_the_lease_and_the_retry_count() {
     let batch = leased(&db).await;
     assert_eq!(db.ack(&batch, "b", "failed").await, "ok released");
     let batch = db.pop("'q', batch => 4").await;
-    assert_eq!(db.ack(&batch, "b", "completed").await, "ok");
+    assert_eq!(db.ack_through(&batch, "b", "completed").await, "ok");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "1|1|t");
     assert_eq!(db.pop("'q', batch => 4").await.ids, "", "still leased");
 }

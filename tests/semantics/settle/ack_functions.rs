@@ -7,12 +7,20 @@ use queen_tests::by_engine;
 enum AckFunction {
     /// `ack`, one call per message.
     Ack,
+    /// `ack_batch_json`, one call per message.
     AckWithoutLease,
     AckBatch,
     AckBatchJson,
     /// `nack`, which accepts every status.
     Nack,
     Transaction,
+}
+
+impl AckFunction {
+    /// In an ordered partition, it raises an error for a completion behind an unsettled message, and names only one.
+    fn must_keep_order(self) -> bool {
+        matches!(self, Self::Ack | Self::Nack)
+    }
 }
 
 const ACK_FUNCTIONS: [AckFunction; 6] = [
@@ -144,7 +152,10 @@ async fn items_in_any_order_complete_messages_of_several_segments() {
             db.push("q", id).await;
         }
         let batch = db.pop("'q', 'g', batch => 10, subscription_mode => 'all'").await;
-        let three = [("m3", "completed"), ("m1", "completed"), ("m2", "completed")];
+        let mut three = [("m3", "completed"), ("m1", "completed"), ("m2", "completed")];
+        if by_engine(function.must_keep_order(), false) {
+            three.sort_unstable();
+        }
         assert!(acknowledge(&db, function, &batch, &three).await.starts_with("ok"), "{function:?}");
         db.expire_leases().await;
         assert_eq!(db.pop_all("'q', 'g', batch => 10").await, LAST_SEVEN_IDS, "{function:?}");
@@ -179,7 +190,7 @@ async fn every_function_refuses_an_expired_lease() {
             assert!(verdict.contains("invalid or expired lease"), "{function:?} {status}: {verdict}");
         }
         assert_eq!(db.cursor("q", "g").await, "-1|0|t", "{function:?}");
-        assert_eq!(db.ack(&new, by_engine("m10", "m1"), "completed").await, "ok released", "{function:?}");
+        assert_eq!(db.ack_through(&new, by_engine("m10", "m1"), "completed").await, "ok released", "{function:?}");
     }
 }
 
@@ -238,6 +249,9 @@ async fn messages_without_a_transaction_id_are_acknowledged_by_their_message_id(
         db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":4},{"queue":"q","payload":5}]')"#).await;
         let batch = db.pop("'q', 'g', batch => 9, subscription_mode => 'all'").await;
         let ids: Vec<&str> = batch.ids.split(' ').collect();
+        if by_engine(true, false) {
+            acknowledge(&db, function, &batch, &[(ids[0], "completed")]).await;
+        }
         acknowledge(&db, function, &batch, &[(ids[1], "completed")]).await;
         assert_eq!(db.cursor("q", "g").await, by_engine("1|0|t", "-1|0|t"), "{function:?}");
         // Several ids in one call are looked up in another way than a single one.
@@ -271,6 +285,7 @@ async fn ack_batch_settles_each_partition_and_lease_on_its_own() {
     db.push_to("q", "p2", "a b").await;
     let one = db.pop("'q', partition => 'p1', batch => 2").await;
     let two = db.pop("'q', partition => 'p2', batch => 2").await;
+    db.ack(&one, "a", "completed").await;
     let mut items: Vec<serde_json::Value> = serde_json::from_str(&ack_items(&one, &[("b", "completed")])).unwrap();
     items.extend(
         serde_json::from_str::<Vec<serde_json::Value>>(&ack_items(&two, &[("a", "failed"), ("b", "completed")]))
@@ -278,9 +293,9 @@ async fn ack_batch_settles_each_partition_and_lease_on_its_own() {
     );
     let stale = Batch { lease: one.lease.clone(), ..two.clone() };
     items.extend(serde_json::from_str::<Vec<serde_json::Value>>(&ack_items(&stale, &[("a", "completed")])).unwrap());
-    items.push(serde_json::json!({"transactionId": "a", "partitionId": "not a uuid"}));
+    items.push(serde_json::json!({"transactionId": "a", "partitionId": "not a uuid", "leaseId": one.lease}));
     items.push(serde_json::json!({"transactionId": "a", "partitionId": one.partition_id, "leaseId": "not a uuid"}));
-    items.push(serde_json::json!({"transactionId": "a"}));
+    items.push(serde_json::json!({"transactionId": "a", "leaseId": one.lease}));
     let response = db
         .rows(&format!(
             "SELECT index, transaction_id, {} FROM queen.ack_batch({}) a",

@@ -62,7 +62,7 @@ async fn an_expired_or_unknown_lease_cannot_be_used() {
         }
     }
     assert_eq!(
-        db.ack(&new_batch, by_engine("b", "a"), "completed").await,
+        db.ack_through(&new_batch, by_engine("b", "a"), "completed").await,
         "ok released",
         "the new lease is not affected"
     );
@@ -217,6 +217,7 @@ async fn a_lease_does_not_expire_in_the_transaction_that_popped() {
     assert_ne!(db.rows(&format!("SELECT queen.renew_lease('{}')", held["renewed"].lease)).await, "~");
     assert_eq!(db.rows(&format!("SELECT queen.release('{}')", held["released"].lease)).await, "1");
     let bundle = &held["bundle"];
+    assert_eq!(db.ack(bundle, "a", "completed").await, "ok");
     let operations = serde_json::json!([{"type": "ack", "transactionId": "b", "partitionId": bundle.partition_id,
                                          "leaseId": bundle.lease}]);
     assert_eq!(db.rows(&format!("SELECT queen.transaction('{operations}') -> 'success'")).await, "true");
@@ -227,14 +228,9 @@ async fn a_lease_does_not_expire_in_the_transaction_that_popped() {
     // A lease of an earlier transaction does expire.
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", earlier.lease)).await, "0");
     db.run("COMMIT").await;
-    for (queue, remaining) in [
-        ("whole", ""),
-        ("one", ""),
-        ("failed", "a b"),
-        ("renewed", ""),
-        ("released", "a b"),
-        ("bundle", by_engine("", "a")),
-    ] {
+    for (queue, remaining) in
+        [("whole", ""), ("one", ""), ("failed", "a b"), ("renewed", ""), ("released", "a b"), ("bundle", "")]
+    {
         assert_eq!(db.pop_all(&format!("'{queue}', batch => 2")).await, remaining, "{queue}");
     }
 }

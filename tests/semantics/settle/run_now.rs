@@ -16,12 +16,10 @@ async fn a_scheduled_message_runs_early_and_is_still_found_by_its_id() {
     while db.rows("SELECT count(*) FROM queen.timers WHERE deliver_at <= now()").await == "1" {
         db.run("CALL queen.run_timers(0)").await;
     }
-    assert_eq!(db.pop(POP).await.ids, id);
+    let batch = db.pop(POP).await;
+    assert_eq!(batch.ids, id);
     assert_eq!(db.rows(&run_now).await, "running");
-    let ack = format!(
-        "SELECT a.success FROM queen.group_partitions p, queen.ack(p.partition_id, '{id}', 'completed', 'g') a"
-    );
-    assert_eq!(db.rows(&ack).await, "t");
+    assert_eq!(db.ack(&batch, &id, "completed").await, "ok released");
     assert_eq!(db.rows(&run_now).await, "done");
     assert_eq!(db.rows(AUDIT).await, "ada|~|scheduled");
     db.verify().await;

@@ -179,9 +179,8 @@ async fn a_late_ack_of_a_reused_key_is_not_taken_for_a_repeat() {
     db.run(push).await;
     let batch = db.pop("'q', 'g', partition => 'Default'").await;
     db.run("SELECT pg_sleep(3)").await;
-    for lease in [format!("'{}'", batch.lease), "NULL".to_owned()] {
-        let ack = format!("SELECT noop FROM queen.ack('{}', 'k', 'completed', 'g', {lease})", batch.partition_id);
-        assert_eq!(db.rows(&ack).await, "f", "{lease}");
+    for verdict in [db.ack(&batch, "k", "completed").await, db.ack_without_lease(&batch, "k", "completed").await] {
+        assert!(!verdict.contains("noop"), "{verdict}");
     }
 }
 

@@ -15,7 +15,13 @@ async fn each_final_failure_blocks_only_its_key_for_only_its_group() {
         r#"fail_once(lease_id, ARRAY[message_id], '{"error": "early"}')"#.to_owned(),
     ] {
         start(&db, "{}").await;
-        db.run(&format!("SELECT queen.{failure} FROM queen.pop('q', 'g', 9) WHERE transaction_id = 'b'")).await;
+        db.run(&format!(
+            "CREATE TEMP TABLE m AS SELECT * FROM queen.pop('q', 'g', 9);
+             SELECT queen.ack(partition_id, 'a', lease_id => lease_id) FROM m WHERE transaction_id = 'a';
+             SELECT queen.{failure} FROM m WHERE transaction_id = 'b';
+             DROP TABLE m"
+        ))
+        .await;
         publish(&db, "k", "d").await;
         assert_eq!(drain(&db, "other").await, "a b c d");
         publish(&db, "healthy", "x").await;

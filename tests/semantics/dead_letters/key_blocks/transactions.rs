@@ -36,7 +36,7 @@ async fn the_first_pop_without_a_name_finds_a_key_that_is_being_freed() {
 }
 
 #[tokio::test]
-async fn an_old_snapshot_sees_the_block_and_its_replay() {
+async fn an_old_snapshot_sees_the_block_but_not_its_replay() {
     let db = Db::new().await;
     let old = db.session().await;
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1";
@@ -45,15 +45,17 @@ async fn an_old_snapshot_sees_the_block_and_its_replay() {
     fail_next(&db, "g").await;
     assert_eq!(drain_with(&old, "pop('q', 'g', 9, 'k')").await, "");
     db.run(&repair("A")).await;
-    assert_eq!(drain(&old, "g").await, "A b c");
+    assert_eq!(drain(&old, "g").await, "");
     old.run("COMMIT").await;
+    assert_eq!(drain(&old, "g").await, "A b c");
 
     // It cannot reopen a dead letter that it does not see.
     start(&db, "{}").await;
     old.run(begin).await;
     fail_next(&db, "g").await;
     db.run(&format!("{}; {REWIND}", discard("satisfied"))).await;
-    assert_eq!(old.sqlstate("SELECT queen.nack(lease_id, transaction_id) FROM queen.pop('q', 'g')").await, "40001");
+    let rewound = db.pop("'q', 'g'").await;
+    assert_eq!(old.sqlstate(&format!("SELECT queen.nack('{}', 'a')", rewound.lease)).await, "40001");
 }
 
 #[tokio::test]
