@@ -20,9 +20,14 @@ async fn a_consumer_without_the_lease_cannot_file_dead_letters_of_another_group(
         }
         for status in ["dlq", "failed", "retry"] {
             let forged = format!(
-                "SELECT success, dlq FROM queen.ack('{partition}', 'm5', '{status}', 'billing', error => 'billing gave up')"
+                "SELECT success, dlq FROM queen.ack('{partition}', 'm5', '{status}', 'billing', gen_random_uuid(), 'billing gave up')"
             );
             assert_eq!(rows(&forger, &forged).await, "f|f", "{status}, expired: {expired}");
+            let without_lease = format!(
+                r#"SELECT a #> '{{0,success}}', a #> '{{0,dlq}}' FROM CAST(queen.ack_batch_json(
+                       '[{{"partitionId": "{partition}", "transactionId": "m5", "status": "{status}"}}]', 'billing') AS json) a"#
+            );
+            assert_eq!(rows(&admin, &without_lease).await, "false|false", "{status}, expired: {expired}");
         }
     }
     assert_eq!(rows(&admin, "SELECT count(*) FROM queen.dlq('shop')").await, "0");

@@ -47,7 +47,7 @@
 -- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
 --        partition, until the transaction ends.
 -- Read-only: no
--- Test: SELECT queen.ack(:id, 'a');
+-- Test: SELECT queen.ack(:id, 'a', lease_id => :id);
 CREATE FUNCTION queen.ack(
     partition_id uuid,
     transaction_id text,

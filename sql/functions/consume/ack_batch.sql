@@ -26,6 +26,7 @@
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
+-- Test: SELECT queen.ack_batch(pg_catalog.json_build_array(pg_catalog.json_build_object('partitionId', :id, 'leaseId', :id)));
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100

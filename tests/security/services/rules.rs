@@ -94,7 +94,7 @@ async fn a_wide_right_widens_only_its_own_functions_and_checkup_names_it() {
     assert_eq!(scene.admin(&format!("SELECT queen.grant('push', 'own', '<role>'); {finding}")).await, "1");
     scene.admin("GRANT queen_producer TO <role>; GRANT EXECUTE ON FUNCTION queen.pop_jobs TO <role>").await;
     scene.allowed(r#"SELECT queen.transaction('[{"type": "push", "items": [{"queue": "q", "payload": 1}]}]')"#).await;
-    let ack = "json_build_array(json_build_object('type', 'ack', 'partitionId', partition_id, 'transactionId', transaction_id))";
+    let ack = "json_build_array(json_build_object('type', 'ack', 'partitionId', partition_id, 'transactionId', transaction_id, 'leaseId', lease_id))";
     let ack = scene.allowed(&format!("SELECT {ack} FROM queen.pop_jobs('q', settings => '{{}}')")).await;
     assert_eq!(scene.admin("SELECT queen.job_setup('q') -> 'isDeclared'").await, "false");
     scene.refused(&format!("SELECT queen.transaction('{ack}')")).await;
