@@ -30,8 +30,8 @@ impl Call {
         let (message, partition) = (id("message_id").await, id("partition_id").await);
         let queen = match self {
             Call::Ack => {
-                twin.admin.run(&twin.choose("SELECT", "SELECT queen.pop('q', lease_seconds => 600)")).await;
-                format!("SELECT queen.ack('{partition}', '{message}')")
+                let pop = twin.choose("SELECT ''", "SELECT lease_id FROM queen.pop('q', lease_seconds => 600)");
+                format!("SELECT queen.ack('{partition}', '{message}', lease_id => '{}')", twin.admin.one(&pop).await)
             }
             _ => format!("SELECT queen.cancel('q', '{message}')"),
         };

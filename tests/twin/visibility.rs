@@ -46,13 +46,15 @@ async fn an_open_or_failed_transaction_shows_no_job() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_an_earlier_statement_gets_newer_messages() {
+async fn a_snapshot_of_an_earlier_statement_gets_no_newer_messages() {
     for level in &LEVELS[1..] {
-        differs(shared_cluster(), ["", "?", "?"], "gets newer messages", async |twin| {
+        same(shared_cluster(), " then 1", async |twin| {
             let consumer = twin.session().await;
             consumer.run(&format!("BEGIN ISOLATION LEVEL {level}; SELECT count(*) FROM orders")).await;
             twin.admin.run(&twin.order_and_push(1)).await;
-            consumer.one(&twin.take_with_orders("10")).await
+            let first = consumer.one(&twin.take_with_orders("10")).await;
+            consumer.run("COMMIT").await;
+            format!("{first} then {}", consumer.one(&twin.take_with_orders("10")).await)
         })
         .await;
     }
