@@ -74,7 +74,9 @@ async fn calls_for_one_message_do_not_read_the_resting_retries() {
         INSERT INTO next TABLE one";
     compare(&mut report, "cancel", &queues, choose, cancel).await;
     let push = "SELECT queen.push('orders', '1')";
-    let ack = "SELECT 1 / (queen.ack(partition_id, transaction_id)).success::int FROM queen.pop('orders')";
+    let ack = "SELECT 1 / (queen.ack_batch_json(items::text, NULL)::json #>> '{0,success}')::bool::int
+        FROM queen.pop('orders'),
+             json_build_array(json_build_object('partitionId', partition_id, 'transactionId', transaction_id)) items";
     compare(&mut report, "ack without lease id", &queues, push, ack).await;
     let resume = "SELECT queen.pause_group('orders', '__QUEUE_MODE__'), queen.resume_group('orders', '__QUEUE_MODE__')";
     compare(&mut report, "first pop after resume_group", &queues, resume, EMPTY_POP).await;

@@ -108,7 +108,7 @@ async fn message_appended_while_retention_empties_the_partition_has_a_hint_for_a
 // A pop reads several hints before it follows the first one. Meanwhile, another pop can move a hint that the first pop
 // has already read.
 #[queen_tests::on_ordered_engine(flavor = "multi_thread")]
-async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
+async fn a_partition_keeps_a_hint_if_the_followed_one_was_moved_meanwhile() {
     let (_, s) = sessions(4).await;
     let [observer, holder, slow, fast] = s.as_slice() else { unreachable!() };
     observer.run(r#"SELECT queen.configure('q', '{"deadlines": true}')"#).await;
@@ -121,7 +121,6 @@ async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
         .await;
     observer.append("q", "moved", &["one", "two", "three"]).await;
 
-    // With a snapshot of its own, the pop would leave the partition, because it does not see the other one's ack.
     slow.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
     // The first pop has read both hints, and waits while it files the late message as a dead letter.
     holder.run("BEGIN; LOCK TABLE queen.dead_letter_record IN ACCESS EXCLUSIVE MODE").await;
@@ -133,7 +132,11 @@ async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
     fast.run(&format!("SELECT queen.ack_lease('{}')", got[0].lease.as_deref().expect("a lease"))).await;
     holder.run("COMMIT").await;
 
-    assert_eq!(pop.result().await, [[Some("two".to_owned())]]);
+    assert_eq!(pop.result().await, Vec::<Vec<_>>::new(), "it does not see the other one's ack");
     slow.run("COMMIT").await;
+    assert_eq!(observer.rows("SELECT problem FROM queen.verify()").await, Vec::<Vec<_>>::new());
+    let rest = "SELECT string_agg(transaction_id, ' ' ORDER BY partition, \"offset\")
+                  FROM queen.pop('q', 'g', 9, max_partitions => 0)";
+    assert_eq!(slow.one(rest).await, "two three four");
     assert_eq!(observer.rows("SELECT problem FROM queen.verify()").await, Vec::<Vec<_>>::new());
 }

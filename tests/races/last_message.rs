@@ -7,7 +7,10 @@ use queen_tests::shared_cluster;
 /// Calls that complete or release the partition's only message, which the group has leased.
 const SETTLE: &[(&str, &str)] = &[
     ("ack", "SELECT queen.ack('{partition}', 'one', 'completed', 'g', '{lease}')"),
-    ("ack without lease id", "SELECT queen.ack('{partition}', 'one', consumer_group => 'g')"),
+    (
+        "ack without lease id",
+        r#"SELECT queen.ack_batch_json('[{"transactionId": "one", "partitionId": "{partition}"}]', 'g')"#,
+    ),
     ("ack_lease", "SELECT queen.ack_lease('{lease}')"),
     (
         "ack_batch",

@@ -127,7 +127,7 @@ async fn requests_of_several_groups_do_not_deadlock() {
     };
     let operations = ["h", "g"].map(|g| format!("{{{}}}", item(g))).join(", ");
     let mut calls =
-        vec![requests(["g", "h"]), requests(["h", "g"]), format!("SELECT queen.transaction('[{operations}]')")];
+        vec![requests(["g", "h"]), requests(["h", "g"]), format!("SELECT queen.transaction_json('[{operations}]')")];
     calls.extend(renew_in_both_orders(leases));
     check_pairs(&sessions, &calls, "gid").await;
 }
@@ -195,7 +195,7 @@ async fn calls_for_ordered_and_parallel_partitions(db: &Session) -> Vec<String> 
     vec![
         format!("SELECT queen.ack_leases('{{{}}}')", leases.join(",")),
         format!("SELECT queen.ack_batch('{of_group}', 'g')"),
-        format!("SELECT queen.ack_batch('{one_without_lease}', 'g')"),
+        format!("SELECT queen.ack_batch_json('{one_without_lease}', 'g')"),
         format!("SELECT queen.ack_many_json('{requests}')"),
         format!("SELECT queen.transaction('{}')", Value::from(acks)),
         "SELECT queen.seek('q', 'g', to_end => true)".to_owned(),

@@ -57,7 +57,8 @@ async fn no_position_moves_past_an_open_append() {
             assert_eq!(scene.drain(group).await, ["p", "s"][usize::from(!commits)..], "{group}");
         }
         let newest = &scene.observer.pop("'q', 'newest', 10").await[0];
-        let ack = format!("SELECT success FROM queen.ack('{}', 's', consumer_group => 'newest')", newest.partition_id);
+        let lease = newest.lease.as_deref().unwrap();
+        let ack = format!("SELECT success FROM queen.ack('{}', 's', lease_id => '{lease}')", newest.partition_id);
         assert_eq!((newest.offset, scene.observer.one(&ack).await.as_str()), (2, "t"));
     }
 }
@@ -291,7 +292,9 @@ async fn a_hole_counts_as_settled_only_if_the_ack_moves_the_group_past_it() {
         if has_popped {
             scene.observer.pop("'q', 'g'").await;
         }
-        let ack = "SELECT a.settled FROM queen.partition p, queen.ack(p.partition_id, 's', consumer_group => 'g') a";
+        let ack = r#"SELECT queen.transaction_json(format(
+                         '[{"type": "ack", "partitionId": "%s", "transactionId": "s", "consumerGroup": "g"}]', partition_id
+                     ))::json #>> '{results,0,settled}' FROM queen.partition"#;
         assert_eq!(scene.observer.one(ack).await, settled, "popped: {has_popped}");
         assert!(scene.drain("g").await.is_empty());
     }

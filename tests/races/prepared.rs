@@ -65,10 +65,10 @@ async fn transaction_id_of_a_rolled_back_prepared_transaction_can_be_used_again(
 async fn pops_and_acks_do_not_wait_for_a_prepared_transaction() {
     let (a, b) = sessions().await;
     b.append("q", "Default", &["before"]).await;
-    b.pop("'q', 'g', subscription_mode => 'all', lease_seconds => 60").await;
+    let lease = b.pop("'q', 'g', subscription_mode => 'all', lease_seconds => 60").await.remove(0).lease.unwrap();
     a.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'later'); PREPARE TRANSACTION 'passed'").await;
     b.run("SET statement_timeout = '10s'").await;
-    b.run("SELECT queen.ack(partition_id, 'before', consumer_group => 'g') FROM queen.partitions").await;
+    b.run(&format!("SELECT queen.ack(partition_id, 'before', lease_id => '{lease}') FROM queen.partitions")).await;
     assert_eq!(b.pop("'q', 'g'").await, vec![]);
     b.run("SELECT queen.maintain()").await;
     b.run("COMMIT PREPARED 'passed'").await;

@@ -164,7 +164,12 @@ async fn an_ack_without_lease_is_refused_if_the_pop_is_open_or_rolled_back() {
     open.run("BEGIN").await;
     let a = pop(&open, "").await.remove(0);
     assert_eq!(drain(&session).await, "b");
-    let ack = |id| format!("SELECT success, noop FROM queen.ack('{}', '{id}', 'completed', 'g')", a.partition_id);
+    let ack = |id: &str| {
+        let items = json!([{"partitionId": a.partition_id, "transactionId": id}]);
+        format!(
+            "SELECT * FROM json_to_recordset(queen.ack_batch_json('{items}', 'g')::json) a (success bool, noop bool)"
+        )
+    };
     for end in ["SELECT", "ROLLBACK"] {
         open.run(end).await;
         assert_eq!(text(session.rows(&ack("a")).await), "f|f", "{end}");
