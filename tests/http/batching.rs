@@ -173,17 +173,18 @@ async fn failed_and_completed_acks_of_two_requests_are_not_merged() {
         http.configure(&q, &json!({"retryBackoff": "none"})).await;
         http.push(&q, &[json!(1), json!(2), json!(3)]).await;
         let popped = http.pop(&q, "").await;
-        // The ack that is processed first ends the lease, so the other one is rejected.
+        // The ack that is processed first ends the lease. A completion is then rejected, and a failure is late.
         let (failed, completed) = tokio::join!(http.ack(&popped[0], "failed"), http.ack(&popped[2], "completed"));
-        let won = (failed["success"] == true, completed["success"] == true);
+        assert_eq!(failed["success"], true, "{failed}");
         let left = http.pop(&q, "").await;
-        match won {
-            (true, false) => assert_eq!(payloads_of(&left), [1, 2, 3]),
-            (false, true) => assert_eq!(left.len(), 0),
+        match (failed["dlq"] == true, completed["success"] == true) {
+            (false, false) => {
+                assert_eq!(payloads_of(&left), [1, 2, 3]);
+                assert_eq!(completed["error"], "invalid or expired lease");
+            }
+            (true, true) => assert_eq!(left.len(), 0),
             both => panic!("{both:?}: {failed} {completed}"),
         }
-        let lost = if won.0 { &completed } else { &failed };
-        assert_eq!(lost["error"], "invalid or expired lease");
     }
 }
 

@@ -144,18 +144,22 @@ async fn payloads_of_a_transaction_are_kept_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn a_push_beside_a_completion_that_settles_nothing_gets_a_warning() {
-    let (http, out) = (shared_sidecar(), unique_queue());
-    for (first_status, settled, is_warned) in [("failed", 0, true), ("completed", 1, false)] {
-        let q = unique_queue();
+async fn a_push_beside_a_completion_that_settles_nothing_is_rejected() {
+    let http = shared_sidecar();
+    for (first_status, reason, settled) in
+        [("failed", json!("ack_rejected"), json!(null)), ("completed", json!(null), json!(1))]
+    {
+        let (q, out) = (unique_queue(), unique_queue());
         http.push(&q, &[json!(1), json!(2)]).await;
         let popped = http.pop(&q, "").await;
         let mut first = ack(&popped[0]);
         first["status"] = first_status.into();
         let body = json!({"operations": [first, ack(&popped[1]), {"type": "push", "queue": out}]});
         let answer = http.post("/api/v1/transaction", &body).await;
-        assert_eq!(answer.expect(200)["results"][1]["settled"], settled);
-        assert_eq!(answer.headers.contains_key("x-queen-warning"), is_warned, "{answer:?}");
+        let result = answer.expect(200);
+        assert_eq!((&result["reason"], &result["results"][1]["settled"]), (&reason, &settled));
+        assert!(!answer.headers.contains_key("x-queen-warning"), "{answer:?}");
+        assert_eq!(http.pop(&out, "").await.len(), usize::from(reason.is_null()), "{first_status}");
     }
 }
 
