@@ -37,7 +37,7 @@ def steps(db, facts):
     yield from preset_steps(db, facts)
 
     def settle(lease):
-        partition, first = lease["messages"][0]
+        _, first = lease["messages"][0]
         assert db.one("SELECT queen.renew_lease(%s::uuid, 60)", lease["id"]) or lease["how"] == "ack", (
             "renew_lease does not find it"
         )
@@ -48,16 +48,9 @@ def steps(db, facts):
         elif lease["how"] == "nack":
             expect({"success": True}, db.nack({"lease_id": lease["id"], "transaction_id": first}, "no"))
         else:
-            expect(
-                True,
-                db.one(
-                    "SELECT success FROM queen.ack(%s::uuid, %s, 'completed', %s, %s::uuid)",
-                    partition,
-                    lease["messages"][-1][1],
-                    lease["group"],
-                    lease["id"],
-                ),
-            )
+            ack = "SELECT success FROM queen.ack(%s::uuid, %s, 'completed', %s, %s::uuid)"
+            for partition, transaction_id in lease["messages"]:
+                expect(True, db.one(ack, partition, transaction_id, lease["group"], lease["id"]))
 
     for lease in facts["leases"]:
         yield f"live lease of group {lease['group']}: {lease['how']}", partial(settle, lease)
@@ -191,6 +184,13 @@ def steps(db, facts):
             "parallel partition",
             lambda: expect(facts["parallel"], sorted(m["transaction_id"] for m in db.drain("up.jobs", "workers"))),
         )
+    if facts.get("come singly"):
+
+        def come_singly() -> None:
+            pops = [db.pop("up.failed-batch", "workers", 2) for _ in facts["come singly"]]
+            expect(facts["come singly"], sorted(" ".join(m["transaction_id"] for m in pop) for pop in pops))
+
+        yield "the messages of a failed parallel batch come singly", come_singly
     if facts.get("timers"):
 
         def timers():

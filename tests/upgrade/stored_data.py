@@ -186,6 +186,22 @@ def fill_parallel_queue(db, facts):
     db.rows("BEGIN; SELECT * FROM queen.pop('up.jobs', 'workers', 2); ROLLBACK")
     facts["parallel"] = [f"job-{n}" for n in range(5, 10)]
 
+    db.configure("up.failed-batch", parallel="default")
+    facts["come singly"] = ["healthy", "poison"]
+    for name in facts["come singly"]:
+        db.push("up.failed-batch", "Default", name, 1)
+    failure = {"status": "failed", "error": '{"class": "permanent"}'}
+    acks = [
+        {
+            "partitionId": str(m["partition_id"]),
+            "transactionId": m["transaction_id"],
+            "leaseId": str(m["lease_id"]),
+            **failure,
+        }
+        for m in db.pop("up.failed-batch", "workers", 2)
+    ]
+    db.rows("SELECT queen.ack_batch(%s::json)", json.dumps(acks))
+
 
 def fill_user_objects(db):
     db.rows("""

@@ -38,6 +38,12 @@ def fill_undumped(db, facts):
         db.bury("late", "g", "Default", "declined")
         db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('late')")
 
+        for name in ("first", "second"):
+            db.push("passed", "p", name, 1)
+        leased = db.pop("passed", "g", 2)[0]
+        passed = {"partitionId": str(leased["partition_id"]), "leaseId": str(leased["lease_id"])}
+        db.rows("SELECT queen.ack_batch_json(%s, 'g')", json.dumps([{**passed, "transactionId": "second"}]))
+
         db.configure("watched", groupIdleSeconds=2_000_000_000)
         db.pop("watched", "g")
 
@@ -54,13 +60,14 @@ def fill_undumped(db, facts):
             report = Jsonb({"jobTypes": [f"job of {worker}"]})
             db.rows("SELECT queen.report_worker(%s, 'g', '{claimed}', %s)", worker, report)
             keep(db, worker, is_start=True)
-    facts["undumped"] = {"resting": resting, "request": request}
+    facts["undumped"] = {"resting": resting, "request": request, "passed": passed}
 
 
 def record_undumped(db, facts):
     """Writes the rows of each table that is not dumped into the facts, with deadlines that do not pass."""
     for table, column in [
         ("discard_request", "expires_at"),
+        ("passed_message", "expires_at"),
         ("subscriber_claim", "seen_at"),
         ("worker_claim", "seen_at"),
         ("worker_report", "seen_at"),
@@ -96,6 +103,10 @@ def check_undumped(db, facts):
     with db.as_tenant(TENANT):
         expect("later", db.one("SELECT error FROM queen.job_result('limited', %s::uuid, 'g')", facts["resting"]))
         expect([], db.pop("limited", "g"))
+
+        if "passed" in facts:
+            late_failure = json.dumps([{**facts["passed"], "transactionId": "first", "status": "failed"}])
+            expect(True, db.one("SELECT queen.ack_batch_json(%s, 'g')::json #> '{0,dlq}'", late_failure))
 
         has_handler = "SELECT queen.has_handler('claimed', 'g', %s, 'old')"
         expect([True, False], [db.one(has_handler, job) for job in ("job of new", "other")])
