@@ -76,7 +76,7 @@ COMMENT ON COLUMN queen.ack_result.lease_released IS 'Whether this acknowledgmen
 COMMENT ON COLUMN queen.ack_result.dlq IS 'Whether the message became a dead letter.';
 COMMENT ON COLUMN queen.ack_result.dropped IS 'Whether the message was dropped without a dead letter, because its retries are used up and dead-lettering is off.';
 COMMENT ON COLUMN queen.ack_result.noop IS 'Whether the message was already settled.';
-COMMENT ON COLUMN queen.ack_result.settled IS 'How many messages this acknowledgment settled: its own and the unsettled ones before it in the partition.';
+COMMENT ON COLUMN queen.ack_result.settled IS 'How many offsets this acknowledgment settled: its own, and those before it that the group has ignored or conflated. 0 if its message comes again.';
 
 CREATE TYPE queen.dead_letter AS (
     id              uuid,

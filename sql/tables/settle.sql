@@ -61,7 +61,8 @@ CREATE TABLE queen.passed_message (
     expires_at   timestamptz NOT NULL,
     attempts     integer NOT NULL
 ) USING heap;
-CREATE INDEX passed_message_idx ON queen.passed_message (gid, pid, lease_id, first_offset);
+CREATE INDEX passed_message_lease_idx ON queen.passed_message (lease_id, gid, pid, first_offset);
+CREATE INDEX passed_message_offset_idx ON queen.passed_message (gid, pid, first_offset);
 ALTER TABLE queen.passed_message SET (vacuum_truncate = off);
 ALTER TABLE queen.passed_message REPLICA IDENTITY FULL;
 

@@ -4,6 +4,7 @@
 #[macro_use]
 mod verdict;
 
+mod answers;
 mod connection;
 mod coverage;
 mod deployments;
@@ -140,6 +141,17 @@ fn a_group_follows_its_living_subscribers() {
     let seeds = selected_seeds().unwrap_or((0..fixed_seeds).collect()).into_iter().chain(fresh_seeds());
     let back_in_order: usize = seeds.map(|seed| deployments::play(&cluster, seed)).sum();
     assert!(back_in_order > 0 || selected_seeds().is_some(), "no history returns to order");
+}
+
+#[test]
+fn no_answer_is_lost_and_none_is_made_up() {
+    let cluster = start_cluster();
+    let play = |seed| answers::play(&cluster, seed);
+    if selected_seeds().is_none() {
+        play_until_reached(&answers::SITUATIONS, play);
+    }
+    let plays: Vec<_> = selected_seeds().into_iter().flatten().chain(fresh_seeds()).map(play).collect();
+    println!("{} further histories of answers", plays.len());
 }
 
 /// Plays the first seeds, and further ones until each situation has occurred. New steps change all histories, so no short list would last.

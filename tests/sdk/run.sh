@@ -141,7 +141,7 @@ run_suite() {
     rm -rf "$work/results/$suite".*
     case $suite in
     python-*)
-        with_sidecar "$suite" "$database" -- run_pytest "$version" "$suite" tests "$here/python/test_parallel.py"
+        with_sidecar "$suite" "$database" -- run_pytest "$version" "$suite" tests "$here"/python/test_{parallel,gather}.py
         # Run the tests of authentication again with it switched on. Without it, they are skipped.
         rm -rf "$work/results/$suite-tokens".*
         with_sidecar "$suite-tokens" "$database" JWT_ENABLED=true "JWT_SECRET=$secret" -- \

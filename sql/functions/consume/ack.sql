@@ -1,10 +1,9 @@
 -- Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
--- In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
+-- In an ordered partition, complete the messages of a lease in the order of their offsets.
 -- With the status failed, retry or release, a delay works as in queen.nack.
 --
--- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
--- completed ends the lease, and the messages that are not settled come again. A final failure moves the group past the
--- failed message, and so also settles those before it. The statuses are:
+-- An acknowledgment settles only its own message. In an ordered partition, every status but completed ends the lease, and
+-- the messages that are not settled come again, also those before a dead letter. The statuses are:
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
@@ -18,28 +17,23 @@
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
 --   status          completed (also success, acked, ok or NULL), failed, retry, release or dlq.
---   consumer_group  Name of the consumer group. NULL means the group that holds lease_id or, without lease_id,
---                   __QUEUE_MODE__, the group of consumers that do not name a group.
---   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
---                   received the message since. Without it, the call can complete a message, but cannot report a
---                   failure. In an ordered partition, it then also completes one that the group has not received, unless
---                   an earlier message with this transaction id is settled.
+--   consumer_group  Name of the consumer group. NULL means the group that holds lease_id.
+--   lease_id        The lease under which the message was delivered. It is required. The call is refused if that lease has ended.
 --   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
---                   docs/reference/options.md#failure-classes.
+--                   docs/reference/options.md#failure-classes. It needs a status.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
 -- Result: One row. Completing a settled message returns noop. So if an answer is lost, repeat the call with its lease_id.
 --         success is then false if the lease has ended, because another consumer may have done the work. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
---         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
---           leased message came without the lease id.
---         - `no leased batch`: a failure came without a lease id, and the group has no lease in the partition.
+--         - `invalid or expired lease`: the lease has ended, or another consumer has leased the message.
 --         - `already committed: …`: the failed message is already settled.
 --         - `unresolvable: …`: the lease has no message with this transaction id.
 --         - `consumer not found`: the group has never got a message of this partition.
 --         - `partition not found`: the tenant has no such partition.
--- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
---         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
+-- Errors: QN001 (invalid name); 22023 (no lease_id, unknown status, an error without a status, negative delay, or a
+--         completion behind an unsettled message of an ordered partition); 22008 (the delay is too long for a timestamp);
+--         QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT a.* FROM queen.pop('orders', 'billing') m,
 --          queen.ack(m.partition_id, m.transaction_id, 'completed', 'billing', m.lease_id) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,

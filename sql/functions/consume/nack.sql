@@ -1,6 +1,6 @@
 -- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
 -- With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
--- In an ordered partition, first acknowledge the messages before the failed one.
+-- In an ordered partition, first complete the messages before the failed one, or they come again.
 --
 -- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
 -- it in the transaction of the pop after rolling back to a savepoint, or in a later transaction.

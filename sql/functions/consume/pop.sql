@@ -10,9 +10,8 @@
 -- most about 64 MiB, and ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
--- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
--- query, also counting those inside functions. Later pops get newer messages, whose data they cannot see. A message that
--- a join drops is popped all the same.
+-- that was committed with it. With REPEATABLE READ or SERIALIZABLE, a transaction therefore gets no message that is newer
+-- than its first query. A message that a join drops is popped all the same.
 --
 -- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition

@@ -9,7 +9,8 @@
 --   transaction_id  Transaction id of the message.
 --   result          JSON text. Cast a value of the type json or jsonb with `::text`. NULL means JSON null.
 -- Result: One row, as in queen.ack. If the call is refused, or the message was settled before, it stores nothing.
--- Errors: QN017 (the lease has this transaction id in several partitions); QN011 (damaged segment).
+-- Errors: 22023 (an earlier message of its ordered partition is not settled); QN017 (the lease has this transaction id in
+--         several partitions); QN011 (damaged segment).
 -- Example: SELECT a.success FROM queen.pop('exports') m, queen.ack_with_result(m.lease_id, m.transaction_id, '{"rows": 7}') a;
 -- Tables: Those of ack; queen.job_value (written).
 -- Locks: Those of ack.

@@ -3,7 +3,7 @@
 
 use super::acks::{self, Ack, refused};
 use super::last_lease::{self, LeasedFrom};
-use super::{ordered, parallel};
+use super::{ordered, parallel, passing};
 use crate::broker::groups::activity;
 use crate::broker::position::{self, Consumer, ConsumerRows};
 use crate::broker::rights;
@@ -16,7 +16,6 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
-use crate::tables::settle::passed_message;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
 use queen_core::types::{GroupNo, LeaseId, Micros, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
@@ -209,7 +208,6 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], lease_time: 
                 Renewed { pid, first: before.leased_after() + 1, last: lease.batch_end, expires_at: lease.expires_at };
             if cursor.lease != before.lease {
                 delivery_hints::replace_cursor(consumer, before, &cursor);
-                passed_message::extend(tables, (gid, pid), leases[n], extended.expires_at);
             }
             Some(extended)
         })?;
@@ -218,6 +216,7 @@ pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], lease_time: 
     // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after the groups' cursors.
     let end = clock::now() + lease_time;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
+        passing::renew(tables, tenant, lease, end)?;
         let of_parallel = parallel::renew_lease(tables, tenant, lease, end)?;
         renewed.extend(of_parallel.into_iter().map(|delivery| {
             let Delivery { pid, first, last, due_at, .. } = delivery;

@@ -6,12 +6,13 @@
 use super::failure::{self, Ack};
 use super::span::{Span, span_segments};
 use crate::broker::outcomes::results;
-use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::broker::position::progress::State;
+use crate::broker::position::{Consumer, ConsumerRows};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::groups::ignored_event;
 use crate::tables::outcomes::outcome;
 use crate::tables::position::cursor::Cursor;
@@ -19,8 +20,9 @@ use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::passed_message::{self, Passed};
 use queen_core::delivery::ack::{AckResult, Settlement, Status};
 use queen_core::delivery::parallel::without;
+use queen_core::id::LeaseKind;
 use queen_core::names;
-use queen_core::types::{LeaseId, Offset};
+use queen_core::types::{LeaseId, Offset, TenantId, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -60,6 +62,18 @@ pub(super) fn remember(consumer: &Consumer<'_>, cursor: &Cursor, span: &Span<'_>
     }
 }
 
+/// A consumer that renews its lease is still at work, even if the lease has ended with its last message.
+pub(super) fn renew(tables: &Tables, tenant: TenantId, lease: LeaseId, end: Timestamp) -> Result<()> {
+    if LeaseKind::of(lease) == LeaseKind::Plain {
+        for (gid, pid) in passed_message::of_lease(tables, lease) {
+            if ConsumerRows::of_lease(tables, tenant, gid, pid)?.is_some() {
+                passed_message::extend(tables, (gid, pid), lease, end);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Accepts the first report on each message that `lease` has completed in passing, and replaces its result.
 pub(super) fn accept_late_reports(
     consumer: &Consumer<'_>,
@@ -72,9 +86,6 @@ pub(super) fn accept_late_reports(
     // A failure counts instead of a completion of the same message.
     late.sort_by_key(|&n| acks[n].status == Status::Completed);
     for (tid, passed) in passed_message::lock(tables, ids, lease) {
-        if passed.expires_at <= clock::now() {
-            continue;
-        }
         let stored = span_segments(tables, consumer.partition.pid, passed.first - 1, passed.last)?;
         let span = Span::new(&stored, passed.first - 1, passed.last)?;
         let mut reported = BTreeSet::new();

@@ -154,7 +154,9 @@ layouts! {
     mark_horizon: [UUID, TIME, TEXT], [c"mark_horizon_group_idx"];
     processed_in_group: [UUID, UUID, TIME, TEXT, TEXT], [c"processed_in_group_pkey", c"processed_in_group_at_idx"];
     refused_job: [INT8, INT8, INT8, TIME, TIME, UUID], [c"refused_job_idx"];
-    passed_message: [INT8, INT8, UUID, INT8, INT8, TIME, INT4], [c"passed_message_idx"];
+    passed_message:
+        [INT8, INT8, UUID, INT8, INT8, TIME, INT4],
+        [c"passed_message_lease_idx", c"passed_message_offset_idx"];
 }
 
 /// Positions of the tables in [`LAYOUTS`] whose changes clear caches.

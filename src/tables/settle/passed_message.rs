@@ -8,12 +8,18 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use queen_core::types::{GroupNo, LeaseId, Offset, PartitionNo, Timestamp};
+use std::collections::BTreeSet;
 
+const GID: Column<GroupNo> = Column::at(0);
+const PID: Column<PartitionNo> = Column::at(1);
 const LEASE_ID: Column<LeaseId> = Column::at(2);
 const FIRST_OFFSET: Column<Offset> = Column::at(3);
 const LAST_OFFSET: Column<Offset> = Column::at(4);
 const EXPIRES_AT: Column<Timestamp> = Column::at(5);
 const ATTEMPTS: Column<i32> = Column::at(6);
+
+const BY_LEASE: usize = 0;
+const BY_OFFSET: usize = 1;
 
 /// Consecutive messages of one lease.
 #[derive(Clone, Copy)]
@@ -48,13 +54,14 @@ pub fn insert(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), passed: &Pass
     ]);
 }
 
-/// Locks and returns the rows of a lease, in the order of their offsets.
+/// Locks and returns the rows of a lease that have not expired, in the order of their offsets.
 pub fn lock(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), lease: LeaseId) -> Vec<(Tid, Passed)> {
     let table = tables.passed_message().borrow();
     loop {
         let rows: Vec<_> = {
-            let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, lease)], Visibility::LatestSnapshot);
-            std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).collect()
+            let mut scan = table.scan(BY_LEASE, &[eq(1, lease), eq(2, gid), eq(3, pid)], Visibility::LatestSnapshot);
+            let rows = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row)));
+            rows.filter(|(_, passed)| passed.expires_at > clock::now()).collect()
         };
         if rows.iter().all(|&(tid, _)| table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held) {
             return rows;
@@ -68,18 +75,25 @@ pub fn delete(tables: &Tables, tid: Tid) {
     tables.passed_message().borrow().delete(tid);
 }
 
-/// Keeps the rows of a lease that has been renewed.
-pub fn extend(tables: &Tables, ids: (GroupNo, PartitionNo), lease: LeaseId, expires_at: Timestamp) {
-    for (tid, passed) in lock(tables, ids, lease) {
+/// Returns the group and the partition of each row of a lease.
+pub fn of_lease(tables: &Tables, lease: LeaseId) -> BTreeSet<(GroupNo, PartitionNo)> {
+    let table = tables.passed_message().borrow();
+    let mut scan = table.scan(BY_LEASE, &[eq(1, lease)], Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| (row.get(GID), row.get(PID)))).collect()
+}
+
+/// Keeps the rows of a lease until at least `end`.
+pub fn extend(tables: &Tables, ids: (GroupNo, PartitionNo), lease: LeaseId, end: Timestamp) {
+    for (tid, passed) in lock(tables, ids, lease).into_iter().filter(|(_, passed)| passed.expires_at < end) {
         delete(tables, tid);
-        insert(tables, ids, &Passed { expires_at, ..passed });
+        insert(tables, ids, &Passed { expires_at: end, ..passed });
     }
 }
 
-/// Returns the first offset of the oldest lease on which a report may still come.
+/// Returns the first offset on which a report may still come.
 pub fn first_awaited(tables: &Tables, (gid, pid): (GroupNo, PartitionNo)) -> Option<Offset> {
     let (table, now) = (tables.passed_message().borrow(), clock::now());
-    let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid)], Visibility::LatestSnapshot);
+    let mut scan = table.scan(BY_OFFSET, &[eq(1, gid), eq(2, pid)], Visibility::LatestSnapshot);
     let mut rows = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row).1));
     rows.find(|passed| passed.expires_at > now).map(|passed| passed.first)
 }

@@ -7,7 +7,7 @@ use super::{History, Ticket, literal};
 use crate::connection::Json;
 use crate::reference::duplicates::is_unique_key;
 use crate::reference::failures::{Ack, Fate, HOPELESS, Status, UNDONE};
-use crate::reference::ordered_acks::{self, AckResult, Call, ERRORS};
+use crate::reference::ordered_acks::{self, AckResult, Call, ERRORS, awaiting_answer, skips_one_of};
 use crate::reference::outcomes::Outcome;
 use crate::reference::position::Progress;
 use crate::reference::{Place, State};
@@ -31,6 +31,39 @@ impl History {
         if self.random.once_in(6) { self.random.any(recent) } else { self.random.any(&leased) }
     }
 
+    /// Mostly returns the first message of the ticket's ordered lease instead, which alone can be completed by itself.
+    pub(super) fn mostly_in_order(&mut self, ticket: Ticket) -> Ticket {
+        let state = self.state();
+        let first = state.exists(&ticket.place).then(|| awaiting_answer(&state, &ticket.place).first().copied());
+        let is_first = |one: &&Ticket| {
+            (&one.place, &one.lease, Some(one.offset)) == (&ticket.place, &ticket.lease, first.flatten())
+        };
+        self.tickets.iter().rfind(is_first).cloned().filter(|_| !self.random.once_in(5)).unwrap_or(ticket)
+    }
+
+    /// Returns whether these acks would complete a message behind one of their lease that they do not name.
+    fn is_out_of_order(&self, place: &Place, lease: Option<&str>, acks: &[Ack]) -> Answer {
+        let state = self.state();
+        let position = state.exists(place).then(|| state.position(place));
+        let held = position.as_ref().and_then(|one| one.ordered_lease()).filter(|(_, held)| Some(&*held.id) == lease);
+        let skips = |_: &_| skips_one_of(&awaiting_answer(&state, place), &state, place, acks);
+        held.filter(skips).map_or(Answer::No, |(last, held)| self.is_live(place, last, held))
+    }
+
+    /// The law of SQL: **a message is completed only if its consumer says so.** Returns `None` after an error.
+    pub(super) fn call_with_acks(
+        &mut self,
+        query: &str,
+        place: &Place,
+        lease: Option<&str>,
+        acks: &[Ack],
+    ) -> Option<Vec<Value>> {
+        let may_be_refused = self.is_out_of_order(place, lease, acks).is_possible();
+        let result = self.try_call_for_rows(query, if may_be_refused { &["22023"] } else { &[] });
+        self.reach("a completion is out of order", result.as_ref().is_err_and(|code| code == "22023"));
+        result.ok()
+    }
+
     pub(super) fn random_ack(&mut self, key: &str, weight_of_completed: usize) -> Ack {
         let statuses = [Status::Completed, Status::Failed, Status::Retry, Status::Release, Status::Dlq];
         let status = statuses[self.random.weighted(&[weight_of_completed, 6, 2, 2, 1])];
@@ -49,14 +82,19 @@ impl History {
         ack
     }
 
-    /// Returns the ticket's lease id, or sometimes none if the documents say which message an ack then means.
+    /// Returns the ticket's lease id, or sometimes none if the documents say which message an ack then means. Only
+    /// HTTP allows that, and `answers.rs` has its completions in passing.
     fn random_lease_id(&mut self, ticket: &Ticket, acks: &[Ack]) -> Option<String> {
         let (state, place) = (self.state(), &ticket.place);
         let is_clear = state.exists(place) && {
             let (position, stored) = (state.position(place), &state.partition(place).messages);
+            let open = stored.iter().map(|one| one.offset).filter(|&offset| offset > position.floor);
+            let open: Vec<i64> = open.filter(|&offset| offset >= state.partition(place).start).collect();
             position.has_cursor
+                && position.dead_ahead.is_empty()
                 && position.is_parallel == state.is_parallel(place)
                 && acks.iter().all(|ack| stored.iter().filter(|message| message.key == ack.key).count() <= 1)
+                && (position.is_parallel || !skips_one_of(&open, &state, place, acks))
                 && !self.held_by_others().any(|hold| *hold == Hold::Queue(place.queue))
         };
         (!self.random.once_in(5) || !is_clear).then(|| ticket.lease.to_string())
@@ -64,8 +102,12 @@ impl History {
 
     pub(super) fn ack(&mut self) {
         let Some(ticket) = self.random_ticket() else { return };
+        let ticket = self.mostly_in_order(ticket);
         let acks = [self.random_ack(&ticket.key, 30)];
         let lease = self.random_lease_id(&ticket, &acks);
+        if lease.is_none() {
+            return self.send_acks(&ticket, None, &acks);
+        }
         let (Place { partition_id, group, .. }, ack) = (&ticket.place, &acks[0]);
         let query = format!(
             "SELECT {COLUMNS} FROM queen.ack('{partition_id}', '{}', consumer_group => '{group}', lease_id => {}, {})",
@@ -73,7 +115,7 @@ impl History {
             literal(lease.as_ref()),
             arguments(ack)
         );
-        if let Some(rows) = self.call_for_rows(&query) {
+        if let Some(rows) = self.call_with_acks(&query, &ticket.place, lease.as_deref(), &acks) {
             self.judge_acks(&ticket.place, lease.as_deref(), &acks, &rows);
         }
     }
@@ -83,7 +125,8 @@ impl History {
         let of_place = self.tickets.iter().filter(|other| other.place == ticket.place);
         let (own, others): (Vec<&Ticket>, Vec<&Ticket>) = of_place.partition(|other| other.lease == ticket.lease);
         let mut keys: Vec<String> = own.iter().map(|ticket| ticket.key.clone()).collect();
-        keys.retain(|key| *key == ticket.key || !self.random.once_in(4));
+        let leaves_out = self.random.once_in(2);
+        keys.retain(|key| *key == ticket.key || !leaves_out || !self.random.once_in(3));
         if self.random.once_in(4) {
             keys.push(self.random.any(&others).map_or("unknown".to_owned(), |other| other.key.clone()));
         }
@@ -108,9 +151,8 @@ impl History {
             item
         };
         let items = Value::from_iter(acks.iter().map(item));
-        let query =
-            format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{}') ORDER BY index", ticket.place.group);
-        if let Some(rows) = self.call_for_rows(&query) {
+        let query = batch_query(&items, &ticket.place, lease.is_some());
+        if let Some(rows) = self.call_with_acks(&query, &ticket.place, lease, acks) {
             self.judge_acks(&ticket.place, lease, acks, &rows);
             if has_results {
                 self.add_results(&before, &ticket.place, acks, |key| json!([step, key]).to_string());
@@ -188,7 +230,8 @@ impl History {
 
     /// Completes a message and pushes another with `queen.transaction`.
     pub(super) fn ack_and_push(&mut self) {
-        let Some(Ticket { place, offset, key, lease }) = self.random_ticket() else { return };
+        let Some(ticket) = self.random_ticket() else { return };
+        let Ticket { place, offset, key, lease } = self.mostly_in_order(ticket);
         let (push, state) = (self.push_anywhere(), self.state());
         let operations = json!([
             {"type": "push", "items": [self.item(&push)]},
@@ -197,14 +240,15 @@ impl History {
         ]);
         let Some(result) = self.call(&format!("SELECT queen.transaction('{operations}')")) else { return };
         let arrivals = self.arrivals_now(vec![push]);
+        let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
         if result["success"].is_true() {
             ensure!(self.store_now(&arrivals, 1)[0].is_some(), "transaction succeeds without storing its message");
-            let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
             self.judge_acks(&place, Some(&lease), &acks, &[json!({"success": true})]);
             return self.add_results(&state, &place, &acks, |_| offset.to_string());
         }
         let is_leased = self.leased(&state, &lease).contains(&(place.clone(), offset, Answer::Yes));
-        let is_valid = is_leased && offset >= state.partition(&place).start;
+        let is_in_order = !self.is_out_of_order(&place, Some(&lease), &acks).is_possible();
+        let is_valid = is_leased && is_in_order && offset >= state.partition(&place).start;
         ensure!(
             !is_valid || arrivals[arrivals.len() - 1].is_duplicate.is_possible(),
             "transaction fails without a reason"
@@ -233,8 +277,17 @@ impl History {
             let is_refused = rows.iter().all(|row| !row["success"].is_true());
             return ensure!(is_refused, "twice: an ack succeeds in {place} with a lease that has ended");
         }
+        let has_skipped = self.is_out_of_order(place, lease, acks).is_possible();
+        ensure!(
+            !has_skipped || rows.iter().all(|row| row["success"] == false),
+            "lost: an ack skips a message of {place}"
+        );
         if position.is_some_and(|position| position.is_parallel) {
-            acks.iter().zip(rows).for_each(|(ack, row)| self.judge_parallel_ack(&state, place, lease, ack, row));
+            let failed = acks.iter().filter(|ack| matches!(ack.status, Status::Failed | Status::Dlq)).count();
+            let blames_none = failed + other_partitions > 1 && acks.iter().all(|ack| ack.status != Status::Completed);
+            for (ack, row) in acks.iter().zip(rows) {
+                self.judge_parallel_ack(&state, place, lease, ack, row, blames_none);
+            }
         } else {
             self.judge_ordered_acks(&state, place, lease.is_some(), acks, rows, other_partitions);
         }
@@ -288,7 +341,8 @@ impl History {
         if !state.has_lost_next(place) && rows[0].get("settled").is_some() {
             let settled: i64 = rows.iter().map(|row| row["settled"].as_i64().unwrap_or(0)).sum();
             let replays = i64::from(outcome.position.replay != position.replay);
-            let most = outcome.position.floor - position.floor + replays;
+            let ahead = outcome.position.dead_ahead.len() - position.dead_ahead.len();
+            let most = outcome.position.floor - position.floor + replays + ahead as i64;
             // A seek may have left the cursor behind a hole, where the model's position is before it.
             let next = state.partition(place).since(position.floor + 1).first().map(|next| next.offset);
             let hole = next.filter(|&next| next <= outcome.position.floor).map_or(0, |next| next - position.floor - 1);
@@ -314,7 +368,15 @@ impl History {
         }
     }
 
-    fn judge_parallel_ack(&mut self, state: &State, place: &Place, lease: Option<&str>, ack: &Ack, row: &Value) {
+    fn judge_parallel_ack(
+        &mut self,
+        state: &State,
+        place: &Place,
+        lease: Option<&str>,
+        ack: &Ack,
+        row: &Value,
+        blames_none: bool,
+    ) {
         let (position, options) = (state.position(place), state.options_at(place));
         let offsets: Vec<i64> =
             state.partition(place).stored().iter().filter(|m| m.key == ack.key).map(|m| m.offset).collect();
@@ -337,7 +399,12 @@ impl History {
         let Some((offset, _)) = leased.filter(|_| is_applied) else { return };
         let mut progress = position.progress(offset);
         let flags = (row["dlq"] == true, row["dropped"] == true);
-        let fates = ack.fates(&progress.failures, options, self.now);
+        // In a batch that fails as a whole, a class alone makes no failure final.
+        let has_delivery_left = options.limit("maxDeliveries").is_none_or(|limit| progress.attempts < limit);
+        let is_by_class = ack.status == Status::Failed && ack.is_hopeless(options) && ack.reason.is_none();
+        progress.comes_alone = blames_none && is_by_class && has_delivery_left;
+        let judged = Ack { error: if progress.comes_alone { "no" } else { ack.error }, ..ack.clone() };
+        let fates = judged.fates(&progress.failures, options, self.now);
         let Some(&fate) = fates.iter().find(|&&fate| flags == (fate == Fate::DeadLetter, fate == Fate::Dropped)) else {
             violation!("the ack of offset {offset} of {place} returns {row}, but the model has {fates:?}");
         };
@@ -402,6 +469,19 @@ impl History {
             self.write_progress(&place, offset, Progress::settled());
         }
     }
+}
+
+/// Only the function behind HTTP accepts items without a lease id.
+pub(super) fn batch_query(items: &Value, place: &Place, has_lease_id: bool) -> String {
+    let group = place.group;
+    if has_lease_id {
+        return format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{group}') ORDER BY index");
+    }
+    format!(
+        r#"SELECT success, error, "leaseReleased" AS lease_released, dlq, dropped IS TRUE AS dropped, noop
+             FROM json_to_recordset(queen.ack_batch_json('{items}', '{group}')::json)
+                  a (success bool, error text, "leaseReleased" bool, dlq bool, dropped bool, noop bool)"#
+    )
 }
 
 pub(super) fn item_of_batch(place: &Place, lease: Option<&str>, ack: &Ack) -> Value {

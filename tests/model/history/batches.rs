@@ -4,13 +4,15 @@ use super::acks::{COLUMNS, item_of_batch};
 use super::pops::Pop;
 use super::{History, Ticket};
 use crate::preset::{self, Entrance};
-use crate::reference::failures::{Ack, Status};
+use crate::reference::failures::{Ack, HOPELESS, Status};
 use crate::reference::ordered_acks::Counting;
 use queen_tests::Cluster;
 use serde_json::Value;
 
 /// The fixed seeds must reach each of these while a partition counts for each message.
-pub const BATCH_SITUATIONS: [&str; 13] = [
+pub const BATCH_SITUATIONS: [&str; 15] = [
+    "a message dies behind unsettled ones",
+    "a completion is out of order",
     "a completion within a batch ends a count of failures",
     "a call completes a message that has failed, and fails a later one",
     "a failure spares the messages behind it",
@@ -104,8 +106,8 @@ impl History {
     /// Fails all messages of a lease in one call, as after a bulk insert.
     fn fail_all(&mut self, tickets: &[Ticket]) {
         let (lease, group) = (Some(&*tickets[0].lease), tickets[0].place.group);
-        let reason = self.random.pick(&[None, Some("fatal")]);
-        let ack = |one: &Ticket| Ack { key: one.key.clone(), status: Status::Failed, error: "no", reason, delay: None };
+        let (reason, error) = self.random.pick(&[(None, "no"), (Some("fatal"), "no"), (None, HOPELESS)]);
+        let ack = |one: &Ticket| Ack { key: one.key.clone(), status: Status::Failed, error, reason, delay: None };
         let items = Value::from_iter(tickets.iter().map(|one| item_of_batch(&one.place, lease, &ack(one))));
         let query = format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{group}') ORDER BY index");
         let Some(rows) = self.call_for_rows(&query) else { return };

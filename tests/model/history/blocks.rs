@@ -15,7 +15,8 @@ use queen_tests::Cluster;
 use serde_json::{Value, json};
 
 /// The fixed seeds must reach each of these.
-pub const BLOCK_SITUATIONS: [&str; 8] = [
+pub const BLOCK_SITUATIONS: [&str; 9] = [
+    "a key will wait for a dead letter ahead",
     "fail_jobs blocks a key",
     "a replay comes before older messages",
     "a replay fails again",
@@ -70,12 +71,17 @@ impl History {
         });
     }
 
-    /// Blocks a position that has just passed a dead message. Its dead letter is still to be added.
+    /// Blocks a position that has just passed a dead message, or will do so. Its dead letter is still to be added.
     pub(super) fn block(&mut self, place: &Place, position: &mut Position, offset: i64) {
         let key = (place.partition_id.clone(), offset, place.group);
         self.change(move |state| state.dead_letters.retain(|of, one| *of != key || one.status != "replayed"));
+        let death = Some(Death { offset, serial: self.trace.len() });
+        if let Some(awaited) = position.dead_ahead.get_mut(&offset) {
+            *awaited = death;
+            return self.reach("a key will wait for a dead letter ahead", true);
+        }
         position.start_afresh();
-        position.blocked_by = Some(Death { offset, serial: self.trace.len() });
+        position.blocked_by = death;
         self.reach("a replay fails again", offset != position.floor);
     }
 
@@ -99,7 +105,8 @@ impl History {
     /// A message that is dropped without a dead letter counts as discarded.
     pub(super) fn note_drop(&mut self, place: &Place, position: &Position, offset: i64) {
         let death = Death { offset, serial: self.trace.len() };
-        let nothing = Substitute { place: position.floor, replay: None, death, is_taken: true };
+        let at = if position.dead_ahead.contains_key(&offset) { offset } else { position.floor };
+        let nothing = Substitute { place: at, replay: None, death, is_taken: true };
         self.change_substitutes(place, move |all| all.push(nothing));
     }
 
@@ -114,6 +121,12 @@ impl History {
             let decision = Substitute { place: floor, replay, death, is_taken: replay.is_none() };
             self.change_substitutes(&place, move |all| all.push(decision));
             self.reach("a key goes on without a replay", replay.is_none());
+        } else if let Some(place) = state.places().into_iter().find(|at| at.partition_id == key.0 && at.group == key.2)
+            && state.dead_letters[key].status == "pending"
+            && let Some(&Some(death)) = state.position(&place).dead_ahead.get(&key.1)
+        {
+            let decision = Substitute { place: key.1, replay, death, is_taken: replay.is_none() };
+            self.change_substitutes(&place, move |all| all.push(decision));
         } else if let Some(place) = state.places().into_iter().find(|at| at.partition_id == key.0 && at.group == key.2)
             && state.death_blocks(&place)
             && state.dead_letters[key].status == "pending"
@@ -181,7 +194,8 @@ impl History {
         let state = self.state();
         for place in pop.queues.iter().flat_map(|queue| state.places_of_group(queue, pop.group)) {
             let position = state.position(&place);
-            let matters = !position.is_parallel && (position.is_held_up() || !position.substitutes.is_empty());
+            let matters = !position.is_parallel
+                && (position.is_held_up() || !position.substitutes.is_empty() || !position.dead_ahead.is_empty());
             if matters && state.is_parallel(&place) && self.read_cursor("parallel_cursor", &place).is_some() {
                 self.convert(&place);
             }

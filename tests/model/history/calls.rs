@@ -48,6 +48,9 @@ impl History {
     pub(super) fn execute(&mut self, shown: &str, sql: &str, errors: &[&str]) -> Result<Vec<Value>, String> {
         self.observe_members(Outcome::Cancelled);
         self.just_released.clear();
+        for (index, session) in self.sessions.iter_mut().enumerate() {
+            session.is_outdated |= index != self.current && session.snapshot.is_some();
+        }
         self.read_clock();
         let earliest = self.now.earliest;
         self.log(&shown.split_whitespace().collect::<Vec<_>>().join(" "));

@@ -53,7 +53,8 @@ impl History {
             }
             self.check_lone_message(&before, pop, &place, &offsets, rows.len());
             let is_in_order = !before.is_parallel(&place) && !before.group_at(&place).conflates;
-            if is_in_order && before.knows_blocks(place.queue, place.group) {
+            let has_dead_ahead = !before.position(&place).dead_ahead.is_empty();
+            if is_in_order && (has_dead_ahead || before.knows_blocks(place.queue, place.group)) {
                 self.follow_pop(pop, &place, &Vec::from_iter(own));
                 delivered.push((place, offsets));
                 continue;
@@ -78,17 +79,35 @@ impl History {
                 self.check_concurrency(&after, place);
             }
         }
-        self.check_priorities(&before, pop, &delivered);
+        self.check_snapshot(&delivered);
+        if !self.session().is_outdated {
+            self.check_priorities(&before, pop, &delivered);
+        }
         for queue in &pop.queues {
             let messages = rows.iter().filter(|row| row["queue"] == *queue).count();
             self.count_deliveries(&before, queue, pop.group, messages as i64);
         }
-        self.check_nothing_is_left(&before, pop, &delivered);
+        if !self.session().is_outdated {
+            self.check_nothing_is_left(&before, pop, &delivered);
+        }
+    }
+
+    /// A consumer sees the data that was committed with its message.
+    fn check_snapshot(&self, delivered: &[(Place, Vec<i64>)]) {
+        let Some(snapshot) = &self.session().snapshot else { return };
+        for (place, offsets) in delivered {
+            let partition = snapshot.queues[place.queue].partitions.get(place.partition);
+            let is_seen = |&at: &i64| partition.is_some_and(|seen| seen.messages.iter().any(|one| one.offset == at));
+            ensure!(offsets.iter().all(is_seen), "early: the snapshot lacks some of {offsets:?} of {place}");
+        }
     }
 
     /// The law of batches: a message whose next failure could be final shares its lease with no other.
     fn check_lone_message(&mut self, before: &State, pop: &Pop, place: &Place, offsets: &[i64], popped: usize) {
         let position = before.position(place);
+        for offset in offsets.iter().filter(|&&offset| position.progress(offset).comes_alone && !pop.auto_ack) {
+            ensure!(popped == 1, "limit: offset {offset} of {place} is not alone after its batch has failed");
+        }
         let narrows =
             self.counting(&before.queues[place.queue]) == Counting::EachMessage && !before.group_at(place).conflates;
         let has_failed_one = offsets.first() == Some(&position.next_offset()) && !before.is_parallel(place);
@@ -296,6 +315,7 @@ impl History {
                 continue;
             };
             progress.attempts += 1;
+            progress.comes_alone = false;
             let deferrals = row["deferrals"].as_i64().unwrap_or(progress.deferrals);
             let counts = (row["delivery_attempt"].number(), row["failures"].number(), deferrals);
             let expected = (progress.attempts, progress.failures.count, progress.deferrals);

@@ -130,6 +130,9 @@ impl History {
                     return true;
                 }
             }
+            if position.messages.values().any(|one| one.comes_alone) {
+                return true;
+            }
             let Some(limit) = before.options_at(place).limit("maxDeliveries") else { return false };
             let may_come_alone = |attempts| attempts >= 2 || (attempts == 1 && limit == 2);
             before.position(place).messages.values().any(|one| may_come_alone(one.attempts))

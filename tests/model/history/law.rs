@@ -4,12 +4,14 @@
 //! have found all that is left. This file closes the other ways out: a start that is too late, an acknowledgment that
 //! settles more than it means, a deletion that is not counted, and a clock that is set back.
 
+use super::History;
+use super::acks::{batch_query, item_of_batch};
 use super::work::Hold;
-use super::{History, literal};
 use crate::connection::Json;
+use crate::reference::failures::{Ack, Status};
 use crate::reference::{Group, Name, Place, Poll, State};
 use crate::time::{Moment, SECOND};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 const STEPS_BEFORE_CLOCK: usize = 15;
 
@@ -81,13 +83,8 @@ impl History {
             return;
         }
         let lease = Some(&ticket.lease).filter(|_| self.random.once_in(3));
-        let query = format!(
-            "SELECT success, noop, settled FROM queen.ack('{}', '{}', consumer_group => '{}', lease_id => {})",
-            place.partition_id,
-            ticket.key,
-            place.group,
-            literal(lease)
-        );
+        let ack = Ack { key: ticket.key.clone(), status: Status::Completed, error: "", reason: None, delay: None };
+        let query = batch_query(&json!([item_of_batch(place, lease.map(|id| &**id), &ack)]), place, lease.is_some());
         let Some(rows) = self.call_for_rows(&query) else { return };
         self.hold(Hold::Visit(place.queue, place.group, Some(place.partition)));
         let (row, offset) = (&rows[0], ticket.offset);

@@ -61,7 +61,8 @@ impl History {
 
     /// Returns a ticket whose transaction id names no other message.
     fn unambiguous_ticket(&mut self) -> Option<Ticket> {
-        let (ticket, state) = (self.random_ticket()?, self.state());
+        let ticket = self.random_ticket()?;
+        let (ticket, state) = (self.mostly_in_order(ticket), self.state());
         let messages = state.queues.values().flat_map(|queue| queue.partitions.values()).flat_map(|one| one.stored());
         let is_stored = state.exists(&ticket.place) && ticket.offset >= state.partition(&ticket.place).start;
         (is_stored && messages.filter(|message| message.key == ticket.key).count() == 1).then_some(ticket)
@@ -71,7 +72,8 @@ impl History {
         let Some(Ticket { place, offset, key, lease }) = self.unambiguous_ticket() else { return };
         let (before, result) = (self.state(), self.random.pick(&["null", "[1]", "[2]", "no JSON"]));
         let query = format!("SELECT * FROM queen.ack_with_result('{lease}', '{key}', '{result}')");
-        let Some(rows) = self.call_for_rows(&query) else { return };
+        let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
+        let Some(rows) = self.call_with_acks(&query, &place, Some(&lease), &acks) else { return };
         self.visit_lease(&lease);
         if before.position(&place).progress(offset).lease.is_none_or(|held| held.id != lease) {
             return ensure!(
@@ -79,7 +81,6 @@ impl History {
                 "twice: an ended lease stores a result"
             );
         }
-        let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
         self.judge_acks(&place, Some(&lease), &acks, &rows);
         self.add_results(&before, &place, &acks, |_| result.to_owned());
     }

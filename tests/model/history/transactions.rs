@@ -3,6 +3,7 @@
 use super::History;
 use super::work::{Hold, Work};
 use crate::connection::Connection;
+use crate::reference::State;
 use crate::reference::outcomes::Outcome;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +20,10 @@ pub struct Session {
     pub connection: Connection,
     pub mode: Mode,
     pub work: Work,
+    /// What was committed when an old snapshot was taken.
+    pub snapshot: Option<State>,
+    /// Whether another session has made a call since.
+    pub is_outdated: bool,
     is_serializable: bool,
     savepoints: Vec<Work>,
     /// Part of the name of the prepared transaction.
@@ -31,6 +36,8 @@ impl Session {
             connection,
             mode: Mode::Autocommit,
             work: Work::default(),
+            snapshot: None,
+            is_outdated: false,
             is_serializable: false,
             savepoints: Vec::new(),
             prepared_in_step: 0,
@@ -71,6 +78,10 @@ impl History {
             self.call(&format!("BEGIN ISOLATION LEVEL {level}"));
             self.session_mut().mode = if level == "READ COMMITTED" { Mode::ReadCommitted } else { Mode::OldSnapshot };
             self.session_mut().is_serializable = level == "SERIALIZABLE";
+            if self.session().mode == Mode::OldSnapshot {
+                self.call("SELECT 1");
+                self.session_mut().snapshot = Some(self.committed.clone());
+            }
         }
     }
 

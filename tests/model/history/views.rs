@@ -175,9 +175,12 @@ impl History {
             let next = next_stored.filter(|_| lag.holes > 0);
             let is_before_hole =
                 next.is_some_and(|next| row["settled"].number() < next.offset - 1 && next.offset - 1 <= settled);
-            // Nor need it have passed the replays that came ahead of their offsets.
-            let is_before_replays = next_stored
-                .is_some_and(|next| next.offset <= settled && position.place_of_replay(next.offset).is_some());
+            // Nor need it have passed the replays that came ahead of their offsets, and the messages that died there.
+            let is_before_replays = next_stored.is_some_and(|next| {
+                next.offset <= settled
+                    && (position.place_of_replay(next.offset).is_some()
+                        || position.dead_ahead.contains_key(&next.offset))
+            });
             let offsets = (
                 if is_before_hole || is_before_replays { settled } else { row["settled"].number() },
                 row["last_offset"].number(),

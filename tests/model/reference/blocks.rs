@@ -127,16 +127,27 @@ impl Position {
             self.start_afresh();
             return Some(Move::GoesOn);
         }
-        // An unfinished replay keeps its turn when retention deletes the original.
+        let next = partition.since(partition.start.max(self.floor + 1)).first().map(|message| message.offset);
+        // An unfinished replay keeps its turn when retention deletes the original, and so does a dead letter.
         let owed = self.substitutes.iter().filter(|one| self.can_take(one) && one.replay >= Some(partition.start));
         let deleted = owed.map(|one| one.place).filter(|place| (self.floor + 1..partition.start).contains(place)).min();
+        let is_reached =
+            |&(&at, death): &(&i64, &Option<Death>)| Some(at) == next || (at < partition.start && death.is_some());
+        if let Some((&place, &death)) = self.dead_ahead.range(self.floor + 1..).find(is_reached)
+            && deleted.is_none_or(|earlier| earlier >= place)
+        {
+            self.dead_ahead.remove(&place);
+            (self.floor, self.blocked_by) = (place, death);
+            self.start_afresh();
+            return Some(Move::GoesOn);
+        }
         if let Some(place) = deleted.filter(|_| self.has_cursor) {
             self.take(place);
             (self.floor, self.replay) = (place, self.occupant(place));
             self.start_afresh();
             return Some(Move::GoesOn);
         }
-        let next = partition.since(partition.start.max(self.floor + 1)).first()?.offset;
+        let next = next?;
         let made = match self.place_of_replay(next) {
             Some(_) => Move::GoesOn,
             None => {
@@ -155,7 +166,11 @@ impl Position {
         if let Some(replay) = self.replay {
             return vec![partition.message(replay).clone()];
         }
-        let is_plain = |offset| self.place_of_replay(offset).is_none() && self.occupant(offset) == Some(offset);
+        let is_plain = |offset| {
+            self.place_of_replay(offset).is_none()
+                && self.occupant(offset) == Some(offset)
+                && !self.dead_ahead.contains_key(&offset)
+        };
         let later = partition.since(partition.start.max(self.floor + 1));
         later.iter().take_while(|message| is_plain(message.offset)).cloned().collect()
     }
@@ -179,9 +194,12 @@ impl State {
 
     /// Returns the offset of the open dead letter at which the position stands.
     pub fn undecided_offset(&self, place: &Place) -> Option<i64> {
-        let offset = self.position(place).blocked_by?.offset;
-        (self.dead_letters.get(&(place.partition_id.clone(), offset, place.group))?.status == "pending")
-            .then_some(offset)
+        self.position(place).blocked_by.filter(|&death| self.is_undecided(place, death)).map(|death| death.offset)
+    }
+
+    fn is_undecided(&self, place: &Place, death: Death) -> bool {
+        let letter = self.dead_letters.get(&(place.partition_id.clone(), death.offset, place.group));
+        letter.is_some_and(|letter| letter.status == "pending")
     }
 
     /// Returns whether a blocking group has leased a message whose dead letter is closed.
@@ -219,7 +237,11 @@ impl State {
             return Vec::new();
         }
         let (mut position, partition) = (self.position(place), self.partition(place));
-        while position.advance(partition).is_some() {}
+        while position.advance(partition).is_some() {
+            if position.blocked_by.is_some_and(|death| self.death_blocks(place) && self.is_undecided(place, death)) {
+                return Vec::new();
+            }
+        }
         position.next_batch(partition)
     }
 }

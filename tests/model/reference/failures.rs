@@ -50,9 +50,13 @@ impl Ack {
         format!("{:?}", self.status).to_lowercase()
     }
 
+    pub fn is_hopeless(&self, options: &Options) -> bool {
+        self.error == HOPELESS && !options.0["deadLetterRules"].items().is_empty()
+    }
+
     /// Returns the possible fates of the message. There are two if `maxElapsedSeconds` ends during the call.
     pub fn fates(&self, failures: &Failures, options: &Options, now: Moment) -> Vec<Fate> {
-        let is_hopeless = self.error == HOPELESS && !options.0["deadLetterRules"].items().is_empty();
+        let is_hopeless = self.is_hopeless(options);
         let is_out_of_time = match (failures.first_at, options.duration("maxElapsedSeconds")) {
             (Some(first_at), Some(limit)) => first_at.plus(limit).is_before(now),
             _ => Answer::No,

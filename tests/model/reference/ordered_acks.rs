@@ -55,6 +55,24 @@ fn refused(error: &'static str) -> AckResult {
     AckResult { error: Some(error), ..AckResult::default() }
 }
 
+/// Returns the stored messages that the partition's ordered lease has delivered, and that are not settled.
+pub fn awaiting_answer(state: &State, place: &Place) -> Vec<i64> {
+    let position = state.position(place);
+    let mut leased: Vec<i64> = position.leases().filter(|(_, lease)| lease.is_ordered).map(|one| one.0).collect();
+    let delivered = leased.split_off(if state.group_at(place).conflates { leased.len().saturating_sub(1) } else { 0 });
+    delivered.into_iter().filter(|&offset| offset >= state.partition(place).start).collect()
+}
+
+/// Returns whether the call would complete a message behind one of `offsets` that it does not name.
+pub fn skips_one_of(offsets: &[i64], state: &State, place: &Place, acks: &[Ack]) -> bool {
+    let status_of = |&offset: &i64| {
+        let key = &state.partition(place).message(offset).key;
+        acks.iter().filter(|ack| ack.key == *key).map(|ack| ack.status).min()
+    };
+    let before_failure = offsets.iter().map(status_of).take_while(|one| one.is_none_or(|is| is == Status::Completed));
+    before_failure.skip_while(Option::is_some).any(|status| status.is_some())
+}
+
 /// Returns each outcome that the call may have.
 pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let before = state.position(call.place);
@@ -93,6 +111,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let failure = found().filter(|(_, ack)| ack.status != Status::Completed).min_by_key(|(at, ack)| (*at, ack.status));
     let completed = found().map(|(at, _)| at).filter(|&at| failure.is_none_or(|(failed, _)| at < failed)).max();
     let failure = failure.filter(|_| call.has_lease_id);
+    let is_ahead = |offset| awaiting_answer(state, call.place).iter().any(|&at| at < offset && Some(at) > completed);
     let options = state.options_at(call.place);
 
     let counts_each = call.counting == Counting::EachMessage;
@@ -116,6 +135,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let first_spared = |fate: Fate| {
         failure.and_then(|(offset, ack)| match ack.status {
             Status::Release => Some(0),
+            _ if fate != Fate::Returns && is_ahead(offset) => (options.limit("maxDeliveries") != Some(1)).then_some(0),
             Status::Retry if counts_each && ack.reason != Some(UNDONE) => Some(0),
             Status::Failed if narrows && fate == Fate::Returns && !relies_on_deliveries => Some(first + 1),
             Status::Failed | Status::Dlq if narrows && !fails_whole_lease => Some(offset + 1),
@@ -134,6 +154,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
         };
         let of_deliveries =
             failure.filter(|_| counts_each).and_then(|(offset, ack)| match (ack.status, first_spared(fate)) {
+                _ if fate != Fate::Returns && is_ahead(offset) => Some("a message dies behind unsettled ones"),
                 (Status::Retry, None) => Some("a retry is undone"),
                 (Status::Retry, _) if conflates => Some("a conflating group retries"),
                 (Status::Retry, _) => Some("a retry is free"),
@@ -167,6 +188,11 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
                         position.told_apart = Some(first);
                     }
                 }
+            }
+            Some((offset, _)) if is_ahead(offset) => {
+                position.messages.retain(|&earlier, _| earlier < offset);
+                position.dead_ahead.insert(offset, None);
+                position.failures = Failures::default();
             }
             Some((offset, _)) => {
                 position.settle_up_to(offset);

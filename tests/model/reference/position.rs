@@ -28,6 +28,8 @@ pub struct Progress {
     pub is_returned: bool,
     /// Only in a parallel partition.
     pub failures: Failures,
+    /// Whether it has failed with its batch, and only for that reason not for good.
+    pub comes_alone: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,6 +50,8 @@ pub struct Position {
     pub has_cursor: bool,
     /// Stays until a pop has found its dead letter closed.
     pub blocked_by: Option<Death>,
+    /// The messages behind `floor` that have had their final failure, each with the death that will block the key.
+    pub dead_ahead: BTreeMap<i64, Option<Death>>,
     /// The offset of the replay that comes before the messages behind `floor`.
     pub replay: Option<i64>,
     /// These two are copies that [`super::State::position`] makes.
@@ -69,7 +73,7 @@ impl Position {
     pub fn progress(&self, offset: i64) -> Progress {
         let is_settled = match self.place_of_replay(offset) {
             Some(_) => self.replay != Some(offset) && !self.is_ahead(offset),
-            None => offset <= self.floor,
+            None => offset <= self.floor || self.dead_ahead.contains_key(&offset),
         };
         let untouched = || Progress { is_settled, ..Progress::default() };
         self.messages.get(&offset).cloned().unwrap_or_else(untouched)
@@ -125,6 +129,7 @@ impl Position {
                 self.start_afresh();
             }
             self.end_ordered_lease();
+            self.messages.extend(std::mem::take(&mut self.dead_ahead).into_keys().map(|at| (at, Progress::settled())));
             let failures = std::mem::take(&mut self.failures);
             if let Some(next) = self.messages.get_mut(&(self.floor + 1)) {
                 next.failures = failures;

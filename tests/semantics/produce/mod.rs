@@ -15,3 +15,4 @@ mod timer_order_and_repeats;
 mod timers;
 mod transaction;
 mod unique;
+mod void_completions;

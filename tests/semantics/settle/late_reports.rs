@@ -1,0 +1,91 @@
+//! Queen MQ's routes commit a cursor. What a consumer reports afterwards about an earlier message of its lease is not lost.
+
+use crate::support::{Batch, Db, ack_items, quote};
+use serde_json::Value;
+
+async fn leased(db: &Db) -> Batch {
+    db.create_as_queen_mq("q").await;
+    db.push_to("q", "key", "a b c d").await;
+    db.pop("'q', 'g', batch => 10, lease_seconds => 60").await
+}
+
+/// Returns `success` and `dlq`.
+async fn report(db: &Db, batch: &Batch, id: &str, status: &str) -> (bool, bool) {
+    let text =
+        db.rows(&format!("SELECT queen.ack_batch_json({}, 'g')", quote(&ack_items(batch, &[(id, status)])))).await;
+    let answer: Value = serde_json::from_str(&text).unwrap();
+    (answer[0]["success"] == true, answer[0]["dlq"] == true)
+}
+
+async fn dead_letters(db: &Db) -> String {
+    db.rows("SELECT transaction_id, reason FROM queen.dlq() ORDER BY 1").await
+}
+
+#[tokio::test]
+async fn each_late_failure_files_one_dead_letter() {
+    for status in ["failed", "dlq", "retry", "release"] {
+        // The lease goes on, has ended with its last message, or has ended with a final failure.
+        for (id, first) in [("c", "completed"), ("d", "completed"), ("c", "dlq")] {
+            let db = Db::new().await;
+            let batch = leased(&db).await;
+            assert!(report(&db, &batch, id, first).await.0);
+            assert_eq!(report(&db, &batch, "a", status).await, (true, true), "{status} after {id} {first}");
+            assert_eq!(report(&db, &batch, "a", status).await, (false, false));
+            assert_eq!(report(&db, &batch, "b", "completed").await, (true, false));
+            assert_eq!(report(&db, &batch, "b", status).await, (false, false), "its consumer has completed it");
+            assert_eq!(dead_letters(&db).await.trim_end_matches("\nc|fatal"), "a|reported_late");
+            let outcome = format!("SELECT outcome FROM queen.message_outcomes('{}', 0)", batch.partition_id);
+            assert_eq!(db.rows(&outcome).await, "dead");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_late_failure_blocks_no_key() {
+    let db = Db::new().await;
+    let batch = leased(&db).await;
+    db.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}')"#).await;
+    report(&db, &batch, "d", "completed").await;
+    assert_eq!(report(&db, &batch, "b", "failed").await, (true, true));
+    db.push_to("q", "key", "e").await;
+    assert_eq!(db.pop("'q', 'g'").await.ids, "e");
+}
+
+#[tokio::test]
+async fn the_messages_are_kept_until_their_lease_would_have_expired() {
+    let db = Db::new().await;
+    let batch = leased(&db).await;
+    db.configure("q", r#"{"retentionEnabled": true, "completedRetentionSeconds": 1}"#).await;
+    report(&db, &batch, "d", "completed").await;
+    let wait = format!("SELECT pg_sleep(50); SELECT queen.maintain(); SELECT queen.renew_lease('{}', 60)", batch.lease);
+    db.run(&wait).await;
+    db.run("SELECT pg_sleep(50); SELECT queen.maintain()").await;
+    assert_eq!(report(&db, &batch, "a", "failed").await, (true, true));
+    db.run("SELECT pg_sleep(11)").await;
+    assert_eq!(report(&db, &batch, "b", "failed").await, (false, false));
+    db.run("SELECT queen.maintain()").await;
+    assert_eq!((db.stored_ids("q").await.as_str(), dead_letters(&db).await.as_str()), ("", "a|reported_late"));
+    assert_eq!(db.rows("SELECT count(*) FROM queen.passed_message").await, "0");
+}
+
+#[tokio::test]
+async fn a_message_that_comes_again_after_a_seek_gets_no_late_dead_letter() {
+    let db = Db::new().await;
+    let batch = leased(&db).await;
+    report(&db, &batch, "d", "completed").await;
+    db.run("SELECT queen.seek('q', 'g', to_timestamp => '-infinity')").await;
+    assert_eq!(report(&db, &batch, "a", "failed").await, (false, false));
+    assert_eq!(db.pop("'q', 'g', batch => 10").await.ids, "a b c d");
+}
+
+#[tokio::test]
+async fn a_completion_without_a_lease_id_does_not_pass_a_reported_failure() {
+    for status in ["failed", "retry", "release"] {
+        let db = Db::new().await;
+        let batch = leased(&db).await;
+        assert_eq!(report(&db, &batch, "a", status).await, (true, false));
+        let without_lease = Batch { lease: String::new(), ..batch };
+        assert_eq!(report(&db, &without_lease, "c", "completed").await, (false, false), "{status}");
+        assert_eq!(db.pop("'q', 'g', batch => 10").await.ids, "a b c d");
+    }
+}
