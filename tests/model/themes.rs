@@ -250,6 +250,7 @@ const BLOCKING: Theme = Theme {
         ("block_off", 6),
         ("reject", 12),
         ("reject_next", 70),
+        ("reject_last", 30),
         ("fail_jobs", 30),
         ("consume", 60),
         ("nack", 80),
@@ -275,6 +276,7 @@ const BLOCKING: Theme = Theme {
         "block_on release reject 1:begin 1:replay_one pop push 1:commit pop",
         "block_on release reject dlq_discard reject_next block_off consume block_on",
         "block_on push_batch pop release pop release pop replay_one pop",
+        "block_on push_many push_many reject_last replay_one consume consume consume",
     ],
     ..NARROW
 };

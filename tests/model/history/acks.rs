@@ -170,11 +170,12 @@ impl History {
     pub(super) fn reject(&mut self) {
         self.push_batch();
         self.autocommit();
-        self.reject_next();
+        self.reject_last_of(1);
     }
 
-    pub(super) fn reject_next(&mut self) {
-        let pop = Pop { batch: 1, partition: None, auto_ack: false, lease_seconds: Some(3600), ..self.random_pop() };
+    /// Pops a batch, and makes only its last message a dead letter.
+    pub(super) fn reject_last_of(&mut self, batch: usize) {
+        let pop = Pop { batch, partition: None, auto_ack: false, lease_seconds: Some(3600), ..self.random_pop() };
         if self.pop_with(&pop) > 0 {
             self.autocommit();
             self.note_automatic_pauses();

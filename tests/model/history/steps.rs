@@ -103,7 +103,8 @@ const STEPS: &[Step] = &[
     ("reject", 0, AnyMode, History::reject),
     ("rewind", 0, FreshSnapshots, History::rewind),
     // Only for the themes with blocked keys.
-    ("reject_next", 0, AnyMode, History::reject_next),
+    ("reject_next", 0, AnyMode, |history| history.reject_last_of(1)),
+    ("reject_last", 0, AnyMode, |history| history.reject_last_of(3)),
     ("block_on", 0, FreshSnapshots, |history| history.set_blocking(true)),
     ("block_off", 0, FreshSnapshots, |history| history.set_blocking(false)),
     // Only for the themes with failing batches.
