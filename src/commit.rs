@@ -6,23 +6,26 @@ use crate::broker::produce::{pending, pending_timers};
 use crate::broker::rights::caller;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::calls::citus;
 use crate::pg::commit::transaction::{self, Callbacks};
 use crate::pg::rows::table::Tables;
 use crate::{settings, tables};
 
 static CALLBACKS: Callbacks = Callbacks {
-    before_commit: || finish(TransactionPhase::Committing),
+    before_commit: || finish(TransactionPhase::Committing).map(|()| citus::require_atomic_commit()),
     before_prepare: || finish(TransactionPhase::Preparing),
     rolled_back: forget_written_rows,
     ended: forget_transaction,
     savepoint_released: |level| {
         pending::keep(level);
         pending_timers::keep(level);
+        citus::savepoint_released(level);
     },
     savepoint_rolled_back: |level| {
         forget_written_rows();
         pending::discard(level);
         pending_timers::discard(level);
+        citus::savepoint_rolled_back(level);
     },
     early_lock_release: settings::early_lock_release,
 };
@@ -75,4 +78,5 @@ fn forget_transaction() {
     tables::position::cursor::forget_own_leases();
     pause::clear_failures();
     caller::forget_transaction();
+    citus::forget_transaction();
 }

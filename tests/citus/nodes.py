@@ -38,6 +38,7 @@ class Citus:
         for node in self.nodes:
             self.sql(f"SELECT citus_add_node('{self.folder / node}', 5432)")
         self.psql(block("CREATE EXTENSION queen"))
+        self.psql(block("CREATE SCHEMA queen_citus"))
         self.psql(block("create_distributed_table"))
 
     def create(self, host):

@@ -104,10 +104,9 @@ def run_through_crashes(cluster, pay, hosts):
     return lost, twice, late
 
 
-def program_for_the_coordinator(statement="SELECT"):
-    program = PROGRAM.replace("node_of(connection, customer), ", "connection, ")
-    program = program.replace("    tx.execute(", f'    tx.execute("{statement}")\n    tx.execute(')
-    return program.replace("        insert =", f'        connection.execute("{statement}")\n        insert =')
+def set_up_coordinator(cluster, program=PROGRAM):
+    cluster.sql("SELECT queen.grant('push, consume, declare', 'payments', 'shop')")
+    return cluster.load(program.replace("node_of(connection, customer), ", "connection, "))
 
 
 def test_queues_on_each_node_lose_and_repeat_nothing_in_crashes():
@@ -118,25 +117,16 @@ def test_queues_on_each_node_lose_and_repeat_nothing_in_crashes():
 
 def test_queues_on_the_coordinator_lose_and_repeat_nothing_with_two_phase_commit():
     with citus(2, *SLOW_COMMITS) as cluster:
-        cluster.psql(
-            block("CREATE TABLE two_phase") + "SELECT queen.grant('push, consume, declare', 'payments', 'shop')"
-        )
-        pay = cluster.load(program_for_the_coordinator("DELETE FROM two_phase"))["pay"]
-        assert run_through_crashes(cluster, pay, ["coordinator"]) == (0, 0, 0)
+        assert run_through_crashes(cluster, set_up_coordinator(cluster)["pay"], ["coordinator"]) == (0, 0, 0)
         assert cluster.sql(FINDING) == []
 
 
-def test_the_same_check_catches_a_plain_push_on_the_coordinator_and_so_does_the_checkup():
+def test_the_same_check_catches_a_row_and_a_push_that_commit_separately():
     with citus(2, *SLOW_COMMITS) as cluster:
-        cluster.sql("SELECT queen.grant('push, consume, declare', 'payments', 'shop')")
-        lost, twice, _ = run_through_crashes(
-            cluster, cluster.load(program_for_the_coordinator())["pay"], ["coordinator"]
-        )
+        pay = set_up_coordinator(cluster, PROGRAM.replace("with connection.transaction():", "if True:"))["pay"]
+        lost, twice, _ = run_through_crashes(cluster, pay, ["coordinator"])
         assert lost > 0
-        assert twice > 0
-        [(statement,)] = cluster.sql(FINDING)
-        cluster.psql(statement)
-        assert cluster.sql(FINDING) == []
+        assert twice == 0
 
 
 def test_a_third_node_keeps_the_order_of_moved_keys_also_behind_a_dead_letter():
@@ -341,6 +331,7 @@ def test_a_push_on_the_wrong_node_fails(shop):
     for statement, error in [
         (f"SELECT on_node(c, {push}) FROM unnest('{{ada}}'::text[]) c", "wrong node"),
         (f"SELECT on_node('ada' || left(random()::text, 0), {push})", "wrong node"),
+        ("SELECT on_node('ada', 'SELECT 1', ARRAY[random()::text])", "wrong node"),
         (f"DO $do$ BEGIN PERFORM on_node('ada', {push}); END $do$", "wrong node"),
         (
             f"SET plan_cache_mode = force_generic_plan; PREPARE p(text) AS SELECT on_node($1, {push}); EXECUTE p('ada')",

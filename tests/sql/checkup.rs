@@ -103,6 +103,13 @@ pub fn each_statement_ends_its_finding() {
     cluster.restart();
     kinds.extend(mend_all(&cluster));
     assert_eq!(cluster.psql(ODD, "SHOW shared_preload_libraries"), "queen, plpgsql");
+    for owned in ["SCHEMA queen_citus", "TABLE queen_citus.two_phase"] {
+        cluster.psql(ODD, &format!("ALTER {owned} OWNER TO app"));
+        let found = findings(&cluster, ODD, "");
+        assert_eq!(found.iter().map(|finding| text(finding, "kind")).collect::<Vec<_>>(), ["citus_not_atomic"]);
+        paste(&cluster, ODD, text(&found[0], "statement"));
+        assert_eq!(findings(&cluster, ODD, ""), [] as [Value; 0]);
+    }
 
     let header = include_str!("../../sql/functions/maintain/checkup.sql").lines();
     let documented = header.filter_map(|line| Some(line.strip_prefix("-- - ")?.split_once(':')?.0.to_owned()));

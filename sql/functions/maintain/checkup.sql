@@ -10,7 +10,8 @@
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
 -- - no_autovacuum: autovacuum or track_counts is off.
--- - citus_not_atomic: this is a Citus coordinator with queues, and it lacks the table two_phase of docs/guides/citus.md.
+-- - citus_not_atomic: this is a Citus coordinator without the table queen_citus.two_phase of docs/guides/citus.md, so queen refuses
+--   to commit together with another node.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
 --   and only if the function or the trigger's arguments name the queue.
 -- - backup_fails: a role can read the tables of an earlier release, but not the newer ones, as after the restore of an older dump.
@@ -126,18 +127,20 @@ BEGIN
          CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
          ORDER BY f.place, f.name;
 
-        -- Citus commits a write to a single node first, without two-phase commit, unless one of its local tables takes part.
+        -- src/pg/calls/citus.rs has the same condition for the table, and the same statement.
         IF to_regclass('pg_catalog.pg_dist_placement') IS NOT NULL THEN
             RETURN QUERY
             SELECT 'citus_not_atomic', db,
-                   'A crash can store a distributed row without its job, or let once repeat a change. Keep the queues on the nodes. Or '
-                   'run the statement, and DELETE FROM two_phase in each transaction that pushes, and in each handler of once.',
-                   'CREATE TABLE two_phase (); SELECT citus_add_local_table_to_metadata(''two_phase'');', false
+                   'queen refuses to commit a push, an acknowledgment or once together with a write to another node of Citus. '
+                   'For that, it needs an empty table that belongs to a superuser.',
+                   'DROP SCHEMA IF EXISTS queen_citus CASCADE; CREATE SCHEMA queen_citus; CREATE TABLE queen_citus.two_phase (); '
+                   'SELECT citus_add_local_table_to_metadata(''queen_citus.two_phase'');', false
              WHERE (SELECT l.groupid = 0 FROM pg_catalog.pg_dist_local_group l)
                AND EXISTS (SELECT FROM pg_catalog.pg_dist_placement p WHERE p.groupid <> 0)
-               AND EXISTS (SELECT FROM queen.queue)
                AND NOT EXISTS (SELECT FROM pg_catalog.pg_dist_partition d JOIN pg_class c ON c.oid = d.logicalrelid
-                                WHERE c.relname = 'two_phase');
+                                 JOIN pg_namespace n ON n.oid = c.relnamespace
+                                WHERE n.nspname = 'queen_citus' AND c.relname = 'two_phase'
+                                  AND (SELECT bool_and(r.rolsuper) FROM pg_roles r WHERE r.oid IN (n.nspowner, c.relowner)));
         END IF;
 
         -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.

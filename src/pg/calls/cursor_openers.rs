@@ -46,6 +46,7 @@ unsafe extern "C-unwind" fn on_executor_start(query: *mut QueryDesc, flags: c_in
         {
             remember((*(*query).estate).es_query_cxt);
         }
+        super::citus::watch_statement((*query).plannedstmt, flags);
     }
 }
 

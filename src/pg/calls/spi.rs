@@ -45,7 +45,7 @@ impl AsOwner {
 
 /// Changes a setting until the current [`AsOwner`] is dropped.
 #[inline(never)]
-fn set_for_call(name: &CStr, value: &CStr) {
+pub(super) fn set_for_call(name: &CStr, value: &CStr) {
     let (context, source) = (pg_sys::GucContext::PGC_USERSET, pg_sys::GucSource::PGC_S_SESSION);
     let action = pg_sys::GucAction::GUC_ACTION_SAVE;
     // SAFETY: both strings end with a zero byte, and PostgreSQL copies them.

@@ -76,6 +76,10 @@ struct State {
 }
 
 impl State {
+    fn has_durable_changes(&self) -> bool {
+        self.has_appended || self.must_be_durable || self.has_confirmed
+    }
+
     fn has_written_other_data(&self) -> bool {
         self.has_foreign_writes || wal_records() != self.wal_records_seen
     }
@@ -141,6 +145,15 @@ pub fn may_stay_open() -> bool {
 
 pub fn has_appended() -> bool {
     with(|s| s.has_appended)
+}
+
+pub(in crate::pg) fn has_called_queen() -> bool {
+    with(|s| s.active)
+}
+
+/// Returns whether queen has written or confirmed something that must survive a crash. A plain pop has not.
+pub(in crate::pg) fn has_durable_changes() -> bool {
+    with(|s| s.has_durable_changes())
 }
 
 /// Returns whether `transaction_timeout`, which exists since PostgreSQL 17, ends long transactions of this session.
@@ -443,7 +456,7 @@ fn choose_commit(early_lock_release: fn() -> bool) {
             commit_durability::force_commit_record();
             s.wal_records_seen = wal_records();
         }
-        let durable = s.has_appended || s.must_be_durable || s.has_confirmed;
+        let durable = s.has_durable_changes();
         let early = s.has_appended && s.is_contended && early_lock_release() && !commit_durability::waits_for_standby();
         if has_written_other_data || (durable && !early) {
             return;
