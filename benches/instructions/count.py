@@ -21,7 +21,7 @@ POP = "SELECT lease_id FROM queen.pop('q', batch => {batch}, lease_seconds => 36
 PUSH_JOBS = (
     "SELECT count(queen.push('q', to_jsonb(repeat(md5(n::text), 8)), NULL, {key})) FROM generate_series(1, {size}) n"
 )
-DRAIN = "SELECT queen.seek('q', '__QUEUE_MODE__', to_timestamp => 'infinity')"
+DRAIN = "SELECT queen.seek('q', '__QUEUE_MODE__', to_end => true)"
 JOB = (
     "SELECT 1 / count(*) FROM queen.pop('q', lease_seconds => 3600) p, "
     "queen.ack(p.partition_id, p.transaction_id, lease_id => p.lease_id) a WHERE a.success"

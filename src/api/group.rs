@@ -1,10 +1,10 @@
 //! SQL functions that seek, drop, pause and resume consumer groups.
 
 use crate::api::arguments;
-use crate::broker::groups::drop::{self, Remains};
+use crate::broker::groups::drop::{self, IfInUse, Remains};
 use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::pause;
-use crate::broker::groups::seek::{self, Target};
+use crate::broker::groups::seek::{self, Skips, Target};
 use crate::broker::produce::own_pushes;
 use crate::broker::rights::{caller, operate};
 use crate::error::{ErrorKind, Result, error};
@@ -65,16 +65,21 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
     Ok(Seek { queue, group, partition, target })
 }
 
-pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
+arguments! {
+    pub struct SkipArguments {
+        allow_skip: Option<bool>,
+    }
+}
+
+pub fn seek(call: &Call, (args, SkipArguments { allow_skip }): (SeekArguments<'_>, SkipArguments)) -> Result<Datum> {
     let tables = Tables::default();
     let time = args.to_timestamp.unwrap_or(Timestamp::MAX);
     own_pushes::before_seek(&tables, settings::tenant()?, args.queue, args.partition, time)?;
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
     // The skipped jobs may belong to flows of other queues.
     let _caller = caller::enter_as_queen();
-    let warnings = moves::of_seek(&tables, &queue, group, partition.as_ref(), target);
-    let moved = seek::seek(&tables, &queue, group, partition.as_ref(), target)?;
-    gaps::tell(&warnings);
+    let skips = if allow_skip == Some(true) { Skips::Allow } else { Skips::Refuse };
+    let moved = seek::seek(&tables, &queue, group, partition.as_ref(), target, skips)?;
     Ok(call.value(Value::Int8(moved)))
 }
 
@@ -106,18 +111,20 @@ arguments! {
         consumer_group: &'a str,
         queue: Option<&'a str>,
         delete_metadata: Option<bool>,
+        force: Option<bool>,
     }
 }
 
 pub fn drop_consumer_group(call: &Call, args: DropConsumerGroupArguments<'_>) -> Result<Datum> {
     names::check_group(args.consumer_group)?;
     let remains = if args.delete_metadata.unwrap_or(true) { Remains::Nothing } else { Remains::Subscription };
+    let if_in_use = if args.force == Some(true) { IfInUse::Drop } else { IfInUse::Refuse };
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     operate::require_manage(args.queue, Some(args.consumer_group))?;
     args.queue.map(|queue| operate::require_to_rewind(&tables, queue)).transpose()?;
     // The group's jobs may belong to flows of other queues.
     let _caller = caller::enter_as_queen();
-    let deleted = drop::drop_group(&tables, tenant, args.consumer_group, args.queue, remains)?;
+    let deleted = drop::drop_group(&tables, tenant, args.consumer_group, args.queue, remains, if_in_use)?;
     Ok(call.value(Value::Int8(deleted)))
 }
 

@@ -49,6 +49,21 @@ export function warningScenarios({ address, assert, person }) {
             sql("SELECT queen.drop_queue('books')")
         },
 
+        async "warnings: a move to a time skips only with consent"(browser) {
+            prepare({})
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address("queue?name=books"))
+            await ada.page.getByRole("row", { name: /^rebuilt/ }).getByRole("button", { name: "Move…" }).click()
+            await ada.page.getByLabel("messages since a time").check()
+            await ada.page.getByLabel("Time", { exact: true }).fill("2099-01-01T00:00")
+            await ada.see("Choose an earlier time, or allow the move to skip them.")
+            assert(await ada.button("Move and skip 4 messages").isDisabled(), "the move needs no consent")
+            await ada.page.getByLabel("Skip older messages").check()
+            await decide(ada, "Move and skip 4 messages", "skips 4 message(s) that it has not handled")
+            await ada.leave()
+            sql("SELECT queen.drop_queue('books')")
+        },
+
         async "warnings: both people see those of a discard and of a plan"(browser) {
             prepare({ requireApproval: true, requireDiscardApproval: true })
             const ada = await person(browser, PLANNER_TOKEN)

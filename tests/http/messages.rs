@@ -244,6 +244,23 @@ async fn a_dry_run_of_a_seek_only_counts() {
 }
 
 #[tokio::test]
+async fn a_seek_skips_unless_it_is_told_not_to_and_a_drop_ignores_workers() {
+    let (http, queue) = (shared_sidecar(), unique_queue());
+    push(http, &queue, "p", &["a", "b"]).await;
+    http.pop(&queue, "consumerGroup=g&subscriptionMode=all&autoAck=true&batch=1").await;
+    let group = format!("/api/v1/consumer-groups/g/queues/{queue}");
+    let (seek, time) = (format!("{group}/seek"), "2099-01-01T00:00:00Z");
+    let refusal = http.post(&seek, &json!({"timestamp": time, "refuseSkip": true})).await.expect(400);
+    assert!(refusal.to_string().contains("would skip 1 message(s)"), "{refusal}");
+    http.post(&seek, &json!({"toEnd": true, "refuseSkip": true})).await.expect(400);
+    http.post(&seek, &json!({"timestamp": time})).await.expect(200);
+    assert_eq!(http.pop(&queue, "consumerGroup=g").await.len(), 0);
+    http.sql().await.execute("SELECT queen.report_worker($1, 'g', ARRAY[$1])", &[&queue]).await.unwrap();
+    let dropped = http.delete(&group).await.expect(200);
+    assert!(dropped["deletedPartitions"] == 1 && dropped.to_string().contains("has running workers"), "{dropped}");
+}
+
+#[tokio::test]
 async fn queues_can_be_listed_by_their_delay_and_found_by_name() {
     let http = shared_sidecar();
     let prefix = unique_queue();

@@ -1,7 +1,7 @@
 //! When two jobs count as the same one: for `first_time`, and for `unique`.
 
 use crate::support::{Database, Running, Task, wait_for};
-use queen_jobs::{Context, JobError, Options, Pool, State, Worker, enqueue, enqueue_with};
+use queen_jobs::{Context, JobError, Options, Pool, StartAt, State, Worker, enqueue, enqueue_with};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn first_time_is_true_once_in_each_group() {
     enqueue(&db.pool, &Task { n: 0 }).await.unwrap();
     let groups = ["__QUEUE_MODE__", "crm", "mail"];
     for group in groups {
-        assert_eq!(answers(&db, Worker::new().group(group), 1).await, [true], "{group}");
+        assert_eq!(answers(&db, Worker::new().group(group).start(StartAt::Oldest), 1).await, [true], "{group}");
     }
     db.session.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq('tasks') WHERE consumer_group = 'mail'").await;
     for group in groups {

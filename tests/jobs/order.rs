@@ -1,7 +1,7 @@
 //! Workers that may not, or were asked not to, turn off the order of their queues.
 
 use crate::support::{Database, Log, Running, SETTLED, Task};
-use queen_jobs::{Context, JobError, State, Worker};
+use queen_jobs::{Context, JobError, StartAt, State, Worker};
 use std::time::Duration;
 
 async fn push(db: &Database, n: u32, partition: &str) {
@@ -85,7 +85,8 @@ async fn attempts_of(db: &Database, worker: Worker) -> Vec<(u32, u32)> {
 async fn each_group_of_ordered_workers_gets_the_jobs_of_a_key_in_order() {
     let db = database_with_ordered_jobs().await;
     for group in ["billing", "mail"] {
-        assert_eq!(attempts_of(&db, Worker::new().group(group).ordered()).await, IN_ORDER, "{group}");
+        let worker = Worker::new().group(group).ordered().start(StartAt::Oldest);
+        assert_eq!(attempts_of(&db, worker).await, IN_ORDER, "{group}");
     }
 }
 

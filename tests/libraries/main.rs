@@ -22,8 +22,8 @@ const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The folder and the main file of each program. The slowest come first.
 const LANGUAGES: [(&str, &str); 3] = [("rust", "main.rs"), ("python", "main.py"), ("typescript", "main.ts")];
 
-fn unpack_program(release: &str, language: &str) -> Result<PathBuf, Failed> {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("library-programs").join(release);
+fn unpack_program(release: &str, language: &str, library: &str) -> Result<PathBuf, Failed> {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("library-programs").join(release).join(library);
     let _ = std::fs::remove_dir_all(folder.join(language));
     std::fs::create_dir_all(&folder)?;
     let archive = format!("{TESTS}/releases/{release}/library-programs.tar.gz");
@@ -31,6 +31,19 @@ fn unpack_program(release: &str, language: &str) -> Result<PathBuf, Failed> {
         return Err(format!("cannot unpack {archive}, which tests/upgrade/freeze-libraries.sh writes").into());
     }
     Ok(folder.join(language))
+}
+
+/// Makes the edits that upgrade steps ask for. Each is a line `LANGUAGE/FILE: OLD => NEW` of `differences/programs.txt`.
+fn follow_upgrade_steps(release: &str, language: &str, folder: &Path) -> Result<(), Failed> {
+    let list = std::fs::read_to_string(format!("{TESTS}/releases/{release}/differences/programs.txt"));
+    for line in list.unwrap_or_default().lines().filter_map(|line| line.strip_prefix(language)?.strip_prefix('/')) {
+        let parts = line.split_once(": ").and_then(|(file, edit)| Some((folder.join(file), edit.split_once(" => ")?)));
+        let (path, (old, new)) = parts.ok_or_else(|| format!("not an edit: {line}"))?;
+        let source = std::fs::read_to_string(&path)?;
+        assert_eq!(source.matches(old).count(), 1, "{line}");
+        std::fs::write(path, source.replace(old, new))?;
+    }
+    Ok(())
 }
 
 fn url(database: &str, login: &str) -> String {
@@ -102,11 +115,12 @@ impl Build {
 }
 
 fn frozen_program_works(release: &'static str, language: &'static str, main: &str) -> Result<(), Failed> {
-    let source = unpack_program(release, language)?.join(main);
-    let new = Build::new(&source, language, CURRENT);
+    let upgraded = unpack_program(release, language, CURRENT)?;
+    follow_upgrade_steps(release, language, &upgraded)?;
+    let new = Build::new(&upgraded.join(main), language, CURRENT);
     new.check_after_use_defaults()?;
     new.check_with_single_grants_of(release)?;
-    let old = Build::new(&source, language, release);
+    let old = Build::new(&unpack_program(release, language, release)?.join(main), language, release);
     old.check()?;
     old.check_after_use_defaults()?;
     old.enqueue_for(&new)?;

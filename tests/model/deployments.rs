@@ -1,4 +1,5 @@
 //! The law: **a group has the limits of the newest living subscriber, and its order while an ordered one lives.**
+//! It cannot be dropped while any lives.
 //!
 //! Processes of several versions start, stop and are killed. Meanwhile they pop and settle, also in open transactions.
 
@@ -8,7 +9,7 @@ use crate::random::Random;
 use crate::verdict::{Stop, catch};
 use queen_tests::Cluster;
 use queen_tests::clock::Clock;
-use queen_tests::session::describe;
+use queen_tests::session::{describe, sqlstate};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -156,6 +157,7 @@ impl<'a> Play<'a> {
         let rank = equal.map_or(self.statements.len(), |claim| claim.rank);
         self.claims.push(Claim { process: process.name.clone(), settings, rank, silent_rounds: 0 });
         self.judge_group();
+        self.judge_drop();
         self.report(&process, json!({}));
         self.processes.push(process);
     }
@@ -183,6 +185,11 @@ impl<'a> Play<'a> {
     }
 
     fn round_of_reports(&mut self) {
+        self.let_a_round_pass();
+        self.judge_group();
+    }
+
+    fn let_a_round_pass(&mut self) {
         self.driver.clock.advance(ROUND);
         self.statements.push(format!("SELECT pg_sleep({})", ROUND.as_secs()));
         let processes = std::mem::take(&mut self.processes);
@@ -192,7 +199,6 @@ impl<'a> Play<'a> {
         }
         self.claims.retain(|claim| claim.silent_rounds < SILENT_ROUNDS);
         self.processes = processes;
-        self.judge_group();
     }
 
     fn judge_group(&mut self) {
@@ -210,6 +216,26 @@ impl<'a> Play<'a> {
         );
         let expected = json!([self.is_ordered, newest["rate"][0], key_concurrency, self.wants_b]);
         ensure_same!(stored, expected, "claim: the order, the rate, the key concurrency and the type b");
+    }
+
+    fn judge_drop(&mut self) {
+        let drop = "SELECT queen.drop_consumer_group('g')";
+        self.statements.push(drop.to_owned());
+        let refusal = self.db.call(drop, || {}).err().map(|error| sqlstate(&error).to_owned());
+        ensure_same!(refusal.as_deref(), (!self.claims.is_empty()).then_some("55006"), "claim: the error of a drop");
+    }
+
+    /// The drop must work as soon as the last claim has ended.
+    fn remove_service(&mut self, last: &Process) {
+        if self.random.once_in(2) {
+            self.report(last, json!({"stopped": true}));
+            self.claims.retain(|claim| claim.process != last.name);
+        }
+        self.judge_drop();
+        while !self.claims.is_empty() {
+            self.let_a_round_pass();
+            self.judge_drop();
+        }
     }
 
     fn push(&mut self) {
@@ -332,5 +358,6 @@ impl<'a> Play<'a> {
         }
         ensure!(self.open.is_empty(), "hidden: the events {:?} are left", self.open);
         ensure_same!(self.db.read_rows("SELECT problem FROM queen.verify()"), Vec::<Value>::new(), "verify");
+        self.remove_service(&last);
     }
 }

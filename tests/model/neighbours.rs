@@ -263,7 +263,9 @@ impl Play {
         };
         let call = match (random.below(16) * usize::from(self.db.read(&exists).is_true()), group) {
             (0, "worker") => {
-                format!("declare_jobs('q', 'worker', '{}')", json!({"attempts": 1, "ordered": random.once_in(4)}))
+                let start = ["oldest", "now"][self.statements.len() % 2];
+                let settings = json!({"attempts": 1, "ordered": random.once_in(4), "start": start, "refuseGap": true});
+                format!("declare_jobs('q', 'worker', '{settings}')")
             }
             (0, "subscriber") => format!("declare_events('q', 'subscriber', '{settings}')"),
             (0, _) => format!("configure_group('q', 'script', '{}')", json!({"parallel": "all", "concurrency": 2})),
@@ -272,7 +274,7 @@ impl Play {
                 format!("seek('q', '{group}', {})", random.pick(&["to_end => true", "to_timestamp => '-infinity'"]))
             }
             (3, _) => format!("{}_group('q', '{group}')", random.pick(&["pause", "resume", "resume"])),
-            (4, _) if random.once_in(2) => format!("drop_consumer_group('{group}', 'q', true)"),
+            (4, _) if random.once_in(2) => format!("drop_consumer_group('{group}', 'q', force => true)"),
             (4 | 5, _) => format!("ack_lease(lease_id) FROM queen.{pop}"),
             (6, "subscriber") => format!(
                 r#"fail_once(lease_id, ARRAY(SELECT json_array_elements_text(event -> 'ids')::uuid), '{{"error": "early"}}') FROM queen.{pop}"#

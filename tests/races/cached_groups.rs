@@ -17,7 +17,7 @@ async fn a_push_notices_new_groups_and_those_that_have_caught_up() {
     let changes = [
         "SELECT queen.pop('q', 'g', subscription_mode => 'new')",
         "SELECT queen.pop('q', 'g', 10, auto_ack => true)",
-        "SELECT queen.seek('q', 'g', to_timestamp => 'infinity')",
+        "SELECT queen.seek('q', 'g', to_timestamp => 'infinity', allow_skip => true)",
         "SELECT queen.drop_consumer_group('g'); SELECT queen.pop('q', 'g', subscription_mode => 'new')",
     ];
     for (n, change) in changes.into_iter().enumerate() {

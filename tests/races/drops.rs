@@ -219,3 +219,17 @@ async fn drop_queue_leaves_no_rows_at_any_isolation_level() {
         assert_eq!(admin.number(&format!("SELECT count(*) FROM queen.{table}")).await, 0, "{table}");
     }
 }
+
+#[queen_tests::on_both_engines]
+async fn a_seek_skips_no_message_that_commits_while_it_waits() {
+    let s = sessions(3).await;
+    s[0].append("q", "k", &["a"]).await;
+    s[0].pop("'q', 'g', auto_ack => true, subscription_mode => 'all'").await;
+    s[0].run("BEGIN; SELECT queen.seek('q', 'g', to_end => true)").await;
+    let (seek, waits) = s[1].start_and_watch(&s[2], "SELECT queen.seek('q', 'g', to_timestamp => 'infinity')").await;
+    assert!(waits);
+    s[2].append("q", "k", &["b"]).await;
+    s[0].run("COMMIT").await;
+    assert_eq!(sqlstate(&seek.try_result().await.unwrap_err()), "QN015");
+    assert_eq!(s[0].one("SELECT transaction_id FROM queen.pop('q', 'g')").await, "b");
+}

@@ -188,7 +188,10 @@ async fn seeks_have_the_same_results_with_and_without_summaries() {
             for setup in ["", "DELETE FROM queen.queue_summary; SET LOCAL queen.summary_min_partitions = 10000"] {
                 session.run(&format!("BEGIN; {setup}")).await;
                 let preview = session.one(&format!("SELECT queen.seek_preview('q', '{group}', {target})")).await;
-                assert_eq!(session.number(&format!("SELECT queen.seek('q', '{group}', {target})")).await, KEYS);
+                assert_eq!(
+                    session.number(&format!("SELECT queen.seek('q', '{group}', {target}, allow_skip => true)")).await,
+                    KEYS
+                );
                 let skipped = session.number("SELECT count(*) FROM queen.outcome").await;
                 let delivered = take(session, group).await;
                 session.run(&format!("SELECT queen.set_subscription('{group}', '-infinity')")).await;

@@ -460,7 +460,10 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
 
     s[0].append("q", "other", &["b", "c"]).await;
     assert_eq!(s[0].pop("'q', 'g', auto_ack => true").await.len(), 1);
-    s[0].run("BEGIN; SELECT queen.seek('q', 'g', partition => 'Default', to_timestamp => 'infinity')").await;
+    s[0].run(
+        "BEGIN; SELECT queen.seek('q', 'g', partition => 'Default', to_timestamp => 'infinity', allow_skip => true)",
+    )
+    .await;
     assert_eq!(s[1].one(&call(Duration::ZERO)).await, "f");
     s[0].run("ROLLBACK").await;
     assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");

@@ -354,6 +354,8 @@ fn suite(role: Role) -> Vec<Trial> {
             an_idle_worker_does_not_pop_between_its_waits,
             a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention,
             a_worker_does_not_shorten_the_retention_that_an_administrator_has_set,
+            a_new_group_repeats_finished_jobs_only_with_a_start,
+            a_group_can_be_dropped_as_soon_as_its_process_has_stopped,
             first_time_is_true_once_in_each_group,
             first_time_ignores_a_causation_id_of_the_producer,
             first_time_is_false_for_a_job_that_release_0_1_0_has_done,

@@ -46,7 +46,7 @@ pub async fn a_worker_keeps_the_order_of_a_queue_that_another_group_reads(langua
     let options = format!("SELECT options FROM queen.queues WHERE queue = '{QUEUE}'");
     let before = scene.session.one(&options).await;
 
-    let worker = scene.worker(json!({"group": "mail"}));
+    let worker = scene.worker(json!({"group": "mail", "start": "oldest"}));
     scene.event("done", "ada.2").await;
     scene.event("done", "ada.1").await;
     assert_eq!(history(&scene, "ada"), RETRIED_IN_ORDER);

@@ -3,6 +3,7 @@
 use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, task, with};
+use queen_tests::session::sqlstate;
 use serde_json::json;
 use std::time::Duration;
 
@@ -95,13 +96,45 @@ pub async fn a_worker_does_not_shorten_the_retention_that_an_administrator_has_s
     assert_eq!((stored(QUEUE).await, scene.option("completedRetentionSeconds").await), (3, YEAR.to_string()));
 }
 
+pub async fn a_new_group_repeats_finished_jobs_only_with_a_start(language: Language) {
+    // The worker has both queues, and declares `analytics` first.
+    for queue in ["analytics", "passwords"] {
+        let scene = Scene::new(language).await;
+        let run = async |settings| {
+            let mut worker = scene.worker(with(settings, json!({"until_empty": true})));
+            (worker.exit().await.success(), worker.log())
+        };
+        scene.push([with(task("mail", &["done"]), json!({"queue": queue}))]).await;
+        assert!(run(json!({})).await.0);
+        let (has_started, log) = run(json!({"group": "renamed"})).await;
+        assert!(!has_started && log.contains("keep the old name"), "{log}");
+        assert_eq!(scene.session.number("SELECT count(*) FROM queen.subscription WHERE name = 'renamed'").await, 0);
+        for (start, runs) in [("now", 1), ("oldest", 2)] {
+            let (has_started, log) = run(json!({"group": start, "start": start})).await;
+            assert!(has_started && scene.attempts("mail").len() == runs, "{log}");
+        }
+    }
+}
+
+pub async fn a_group_can_be_dropped_as_soon_as_its_process_has_stopped(language: Language) {
+    for group in ["__QUEUE_MODE__", "service"] {
+        let scene = Scene::new(language).await;
+        let mut process = if group == "service" { scene.subscriber(json!({})) } else { scene.worker(json!({})) };
+        scene.session.wait_for("SELECT count(*) > 0 FROM queen.workers").await;
+        let drop = format!("SELECT queen.drop_consumer_group('{group}')");
+        assert_eq!(sqlstate(&scene.session.try_rows(&drop).await.unwrap_err()), "55006");
+        process.stop().await;
+        scene.session.run(&drop).await;
+    }
+}
+
 pub async fn first_time_is_true_once_in_each_group(language: Language) {
     let scene = Scene::new(language).await;
     scene.configure(json!({"replayTo": "all"})).await;
     scene.push([task("order", &["first_time fatal", "first_time"])]).await;
     let mut workers = Vec::new();
     for group in ["crm", "mail"] {
-        let worker = scene.worker(json!({"group": group}));
+        let worker = scene.worker(json!({"group": group, "start": "oldest"}));
         scene.event_in(&worker, "failed", "order").await;
         workers.push(worker);
     }

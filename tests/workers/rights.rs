@@ -185,12 +185,12 @@ pub async fn a_missing_role_is_refused_once_for_all_queues(language: Language) {
 }
 
 pub async fn a_grant_during_an_attempt_to_start_counts_in_full(language: Language) {
-    // A worker calls this function after a refused declaration. Its second call waits for the test.
+    // A worker calls this function after a refused declaration. Its second call for that queue waits for the test.
     const HOLD_SECOND_ATTEMPT: &str = "
         ALTER FUNCTION queen.job_setup RENAME TO real_job_setup;
         CREATE SEQUENCE calls;
         CREATE FUNCTION queen.job_setup(text, text, jsonb) RETURNS jsonb LANGUAGE sql SET lock_timeout = 0 AS $$
-            SELECT pg_advisory_xact_lock(1) WHERE nextval('public.calls') > 1;
+            SELECT pg_advisory_xact_lock(1) WHERE CASE WHEN $1 = 'analytics' THEN nextval('public.calls') > 1 END;
             SELECT queen.real_job_setup($1, $2, $3) $$;
         SELECT pg_advisory_lock(1)";
     const IS_HELD: &str =

@@ -176,7 +176,7 @@ async def test_first_time_is_true_once_in_each_group(database: psycopg.Connectio
             raise Fatal("no mailbox")
 
     placed.with_options(headers={"x-causation-id": str(uuid4())}).enqueue(database)
-    crm, mail, default = (Worker(placed, group=group) for group in firsts)
+    crm, mail, default = (Worker(placed, group=group, start="oldest") for group in firsts)
     async with running(crm), running(mail), running(default):
         await wait_for(lambda: all(firsts.values()) and value(database, "SELECT count(*) FROM queen.dlq(%s)", queue))
         database.execute("SELECT queen.dlq_move_v1(id) FROM queen.dlq(%s)", [queue])

@@ -141,7 +141,7 @@ async def test_a_worker_keeps_the_order_of_a_queue_that_another_group_reads(
     for n in (1, 2):
         push(database, queue, n, "ada")
     database.execute("SELECT queen.pop(%s, 'billing', subscription_mode => 'all', auto_ack => true)", [queue])
-    async with running(Worker(task, group="mail")):
+    async with running(Worker(task, group="mail", start="oldest")):
         await wait_for(lambda: 2 in starts)
     assert starts == [1, 1, 2]
     assert value(database, "SELECT queen.configure(%s) ->> 'parallel'", queue) == "default"

@@ -59,6 +59,7 @@ task = job("{queue}-jobs", name="task")(lambda: print("task"))
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
 
     assert "--group applies to jobs" in run("app:one", "--group", "g").stderr
+    assert "--start applies to jobs" in run("app:one", "--start", "now").stderr
     result = run("app", "--health-file", "alive")
     assert [result.returncode, *map(result.stdout.count, ("one", "two", "task"))] == [0, 1, 1, 1], result.stderr
     assert not (tmp_path / "alive").exists()

@@ -18,6 +18,7 @@ const settings: {
   grace: number;
   concurrency: number;
   group?: string;
+  start?: "oldest" | "now";
   queues?: string[];
   quiet_queues?: boolean;
   ordered?: boolean;
@@ -172,6 +173,7 @@ await new Worker({
   grace: `${settings.grace}s`,
   concurrency: settings.concurrency,
   group: settings.group,
+  start: settings.start,
   queues: settings.queues,
   ordered: settings.ordered,
   keepFinished: duration(settings.keep_finished),

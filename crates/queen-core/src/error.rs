@@ -82,6 +82,8 @@ pub enum ErrorKind {
     LeaseEnded,
     /// Another transaction has processed a message of an exactly-once handler.
     ProcessedMeanwhile,
+    /// The consumer group has running workers or subscribers.
+    GroupInUse,
     /// The database has another version of the extension than the library.
     VersionMismatch,
     /// queen has a bug.
@@ -127,6 +129,7 @@ impl ErrorKind {
         Self::TransactionEnded,
         Self::LeaseEnded,
         Self::ProcessedMeanwhile,
+        Self::GroupInUse,
         Self::VersionMismatch,
         Self::Internal,
     ];
@@ -171,6 +174,7 @@ impl ErrorKind {
             Self::TransactionEnded => ("QN032", 409, "transaction_ended"),
             Self::LeaseEnded => ("QN033", 409, "lease_ended"),
             Self::ProcessedMeanwhile => ("QN034", 409, "processed_meanwhile"),
+            Self::GroupInUse => ("55006", 409, "group_in_use"),
             Self::VersionMismatch => ("55000", 503, "version_mismatch"),
             Self::Internal => ("XX000", 500, "internal"),
         }

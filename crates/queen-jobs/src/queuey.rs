@@ -105,6 +105,9 @@ impl Backend for QueenBackend {
                 group: GROUP,
                 attempts: queue.retry.max_attempts.max(5),
                 is_ordered: false,
+                start: None,
+                // Programs that only publish declare their queues, too.
+                refuses_gap: false,
                 keep_finished: None,
                 dead_letter_to: None,
                 rate: None,

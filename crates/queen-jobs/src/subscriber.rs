@@ -33,14 +33,23 @@ impl<const N: usize> EventTypes for [&'static str; N] {
     }
 }
 
-/// Where a new consumer group [starts](Subscriber::start).
+/// Where the new consumer group of a [subscriber](Subscriber::start) or a [worker](Worker::start) starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StartAt {
-    /// With the oldest stored event.
+    /// With the oldest stored event or job.
     Oldest,
-    /// With the events that are published after its first start.
+    /// With the events or jobs that come after its first start.
     Now,
+}
+
+impl StartAt {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Oldest => "oldest",
+            Self::Now => "now",
+        }
+    }
 }
 
 /// Handles the events of a queue for one consumer group, and ignores those of other types. The events of a key come one after
@@ -130,14 +139,10 @@ impl Subscriber {
         self.set("typeAt", json!(path))
     }
 
-    /// Sets where a new group starts, by default with the oldest event. A [rebuild](Self::rebuild_of) needs
-    /// [`StartAt::Oldest`] if events are deleted. A group that exists goes on.
+    /// Sets where a new group starts, by default with the oldest event. It must be explicit for a
+    /// [rebuild](Self::rebuild_of) that lacks deleted events, and for a group that seems renamed. A group that exists goes on.
     pub fn start(self, at: StartAt) -> Self {
-        let name = match at {
-            StartAt::Oldest => "oldest",
-            StartAt::Now => "now",
-        };
-        self.set("start", json!(name))
+        self.set("start", json!(at.as_str()))
     }
 
     /// Handles the events of a key in any order, and at once.

@@ -33,6 +33,7 @@ use crate::hooks;
 use crate::job::Job;
 use crate::producer::result::KeepResult;
 use crate::retry::Retry;
+use crate::subscriber::StartAt;
 use crate::values::decode::decode_job;
 use crate::values::envelope::Envelope;
 use crate::values::outcomes::Attempt;
@@ -91,6 +92,7 @@ pub struct Worker {
     concurrency: usize,
     timeout: Duration,
     pub(crate) group: String,
+    start: Option<StartAt>,
     pub(crate) lease: Duration,
     grace: Duration,
     unknown_jobs_wait: Option<Duration>,
@@ -215,6 +217,7 @@ impl Worker {
             concurrency: 16,
             timeout: DEFAULT_TIMEOUT,
             group: "__QUEUE_MODE__".to_owned(),
+            start: None,
             lease: DEFAULT_LEASE,
             grace: DEFAULT_GRACE,
             unknown_jobs_wait: None,
@@ -341,6 +344,12 @@ impl Worker {
     /// Sets the consumer group. Each group runs every job of a queue. By default, all workers share one group.
     pub fn group(self, name: impl Into<String>) -> Self {
         Self { group: name.into(), ..self }
+    }
+
+    /// Sets whether a new group runs all stored jobs, or skips them. Without this, the worker refuses a new group that would
+    /// repeat the jobs of another. A group that exists goes on, and so does a [`MemoryBackend`](crate::MemoryBackend).
+    pub fn start(self, at: StartAt) -> Self {
+        Self { start: Some(at), ..self }
     }
 
     /// Keeps the order of jobs with the same [`Options::key`](crate::Options::key): each starts when the one before is
@@ -520,6 +529,7 @@ impl Worker {
         self.handlers.values().any(|handler| handler.queue.is_some())
             || self.queues.len() > 1
             || self.is_ordered
+            || self.start.is_some()
             || self.keep_finished.is_some()
             || !self.rates.is_empty()
             || !matches!(self.dead_letter_copies, DeadLetterCopies::Unchanged)
@@ -533,7 +543,7 @@ impl Worker {
                 format!("the handler for `{name}` needs the state {state}; add it with Worker::state")
             }
             _ if self.events.is_some() && self.has_options_of_jobs() => {
-                "the worker of a subscriber has no jobs, no other queues and no options of its queue; set order and rate on the Subscriber".to_owned()
+                "the worker of a subscriber has no jobs, no other queues and no options of its queue; set order, start and rate on the Subscriber".to_owned()
             }
             _ if self.all_queues().is_empty() => "the worker has no handler; add one with Worker::handle".to_owned(),
             _ => match self.rates.keys().find(|queue| !self.all_queues().contains(queue)) {

@@ -474,6 +474,7 @@ export interface Api {
             | {
                   timestamp: string
                   toEnd?: boolean | null
+                  refuseSkip?: boolean | null
                   dryRun?: boolean | null
               }
             | {
@@ -485,6 +486,7 @@ export interface Api {
             | {
                   timestamp: string
                   toEnd?: boolean | null
+                  refuseSkip?: boolean | null
                   dryRun?: boolean | null
               }
             | {

@@ -209,7 +209,7 @@ export const configure = (queue: string, options: QueueOptions) => post("api/v1/
 export const deleteQueue = (queue: string) => send(queuePath(queue), { method: "DELETE" })
 
 /** Where a group begins again: at the end of the queue, or at the first message since a time. */
-export type Position = { toEnd: true } | { timestamp: string }
+export type Position = { toEnd: true } | { timestamp: string; refuseSkip: boolean }
 export const seek = (queue: string, group: string, position: Position) => post<"seek">(`${groupPath(queue, group)}/seek`, JSON.stringify(position))
 export const trySeek = async (queue: string, group: string, position: Position) =>
     await postQuietly<"seek">(`${groupPath(queue, group)}/seek`, JSON.stringify({ ...position, dryRun: true })) as SeekPreview

@@ -91,7 +91,7 @@ export const bulkCommands = (action: BulkAction, filter: JobSelection, reason: s
 ]
 
 export const seekCommands = (queue: string, group: string, position: Position): Commands => [
-    ["SQL", `SELECT queen.seek(${sql(queue)}, ${sql(group)}, ${"toEnd" in position ? "to_end => true" : `to_timestamp => ${sql(position.timestamp)}`});`],
+    ["SQL", `SELECT queen.seek(${sql(queue)}, ${sql(group)}, ${"toEnd" in position ? "to_end => true" : `to_timestamp => ${sql(position.timestamp)}${position.refuseSkip ? "" : ", allow_skip => true"}`});`],
     ["curl", curl(`${groupPath(queue, group)}/seek`, position)],
 ]
 

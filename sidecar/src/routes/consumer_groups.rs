@@ -18,10 +18,11 @@ use serde_json::{Value, json};
 
 const LAGGING: Statement = sql_file!("lagging.sql");
 const ONE: Statement = sql_file!("consumer_group.sql");
-const DROP: Statement = "SELECT queen.drop_consumer_group($1, $2, $3)::text";
+/// Queen MQ deletes a group whether or not it has consumers.
+const DROP: Statement = "SELECT queen.drop_consumer_group($1, $2, $3, force => true)::text";
 const SUBSCRIBE: Statement = "SELECT queen.set_subscription($1, $2::text::timestamptz)::text";
-const SEEK: Statement =
-    "SELECT queen.seek($1, $2, to_end => $3, to_timestamp => $4::text::timestamptz, partition => $5)::text";
+const SEEK: Statement = "SELECT queen.seek($1, $2, to_end => $3, to_timestamp => $4::text::timestamptz, partition => $5, \
+     allow_skip => $6)::text";
 
 const SEEK_PREVIEW: Statement = "SELECT json_build_object('dryRun', true, 'partitions', p.partitions, 'again', p.again, 'skipped', p.skipped)::text \
      FROM queen.seek_preview($1, $2, to_end => $3, to_timestamp => $4::text::timestamptz, partition => $5) p";
@@ -84,23 +85,34 @@ enum SeekTarget {
     Time(String),
 }
 
-/// Reads the body of a seek request: where to move the consumer group's cursors, if stated, and the dry-run flag.
-fn seek_target(body: &Bytes, remarks: &Remarks) -> Result<(Option<SeekTarget>, bool), Problem> {
-    let [end, time, dry_run] = json_body::optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
+struct SeekRequest {
+    to: Option<SeekTarget>,
+    is_dry_run: bool,
+    /// A seek of Queen MQ's clients skips whatever is older than its time.
+    refuses_skip: bool,
+}
+
+fn read_seek(body: &Bytes, remarks: &Remarks) -> Result<SeekRequest, Problem> {
+    let [end, time, dry_run, refuse_skip] =
+        json_body::optional_object(body, &["toEnd", "timestamp", "dryRun", "refuseSkip"])?;
     let time = json_body::string(time, "timestamp")?.filter(|time| !time.is_empty());
     let is_to_end = json_body::flag(end, "toEnd")?;
     if is_to_end && time.is_some() {
         remarks.ignore("timestamp");
     }
-    let target = if is_to_end { Some(SeekTarget::End) } else { time.map(SeekTarget::Time) };
-    Ok((target, json_body::flag(dry_run, "dryRun")?))
+    let refuses_skip = json_body::flag(refuse_skip, "refuseSkip")?;
+    if refuses_skip && is_to_end {
+        return Err(Problem::bad_request("refuseSkip needs a timestamp, because toEnd skips all unprocessed messages"));
+    }
+    let to = if is_to_end { Some(SeekTarget::End) } else { time.map(SeekTarget::Time) };
+    Ok(SeekRequest { to, is_dry_run: json_body::flag(dry_run, "dryRun")?, refuses_skip })
 }
 
 /// Moves the cursors of a consumer group in a queue, or in one partition. A dry run only responds with the number of
 /// messages that the seek would skip or deliver again.
 pub async fn seek(context: Context, Path(path): Path<Params>, body: Bytes) -> HandlerResult {
     let [group, queue, partition] = ["group", "queue", "partition"].map(|name| path.get(name));
-    let (to, is_dry_run) = seek_target(&body, &context.caller.remarks)?;
+    let SeekRequest { to, is_dry_run, refuses_skip } = read_seek(&body, &context.caller.remarks)?;
     let (end, time) = match to {
         Some(SeekTarget::Time(time)) => (None, Some(time)),
         Some(SeekTarget::End) => (Some(true), None),
@@ -115,7 +127,7 @@ pub async fn seek(context: Context, Path(path): Path<Params>, body: Bytes) -> Ha
             understood,
         )));
     }
-    let moved = match context.change(SEEK, &[&queue, &group, &end, &utc, &partition]).await {
+    let moved = match context.change(SEEK, &[&queue, &group, &end, &utc, &partition, &!refuses_skip]).await {
         Err(error) if error.status() == StatusCode::NOT_FOUND => 0,
         moved => moved?.as_i64().unwrap_or(0),
     };
@@ -164,7 +176,7 @@ mod tests {
     #[test]
     fn a_seek_has_one_target() {
         let seek_target = |body: &'static str| {
-            seek_target(&Bytes::from_static(body.as_bytes()), &Remarks::default()).map(|(to, _)| to)
+            read_seek(&Bytes::from_static(body.as_bytes()), &Remarks::default()).map(|seek| seek.to)
         };
         assert_eq!(seek_target(r#"{"toEnd":true}"#), Ok(Some(SeekTarget::End)));
         assert_eq!(seek_target(r#"{"toEnd":false,"timestamp":"t"}"#), Ok(Some(SeekTarget::Time("t".to_owned()))));

@@ -8,9 +8,10 @@
 -- A seek to the end does not skip the messages that this transaction has pushed, unless queen.flush has stored them. A seek
 -- back stores them first if one creates the queue or the named partition, or has a unique key that was used before.
 --
--- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
--- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once
--- remembers (docs/reference/gaps.md).
+-- A seek to a time fails, and changes nothing, if an existing group would skip a message or go on without a dead letter that
+-- blocks its key. Even a rewind can do that, if an older message waits for its retry. With allow_skip or to_end, a warning
+-- counts them instead. Other warnings count the messages that are deleted, have open dead letters, or are older than
+-- what queen.process_once remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.
@@ -19,9 +20,10 @@
 --   to_timestamp    Continue with the first messages stored at or after this time. A time before the first message
 --                   means the beginning.
 --   partition       Move the group only in this partition. NULL means all partitions.
+--   allow_skip      If true, to_timestamp may skip the unprocessed messages before that time.
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
---         to_timestamp).
+--         to_timestamp, or a time that would skip messages).
 -- Example: SELECT queen.seek('orders', 'billing', to_timestamp => now() - interval '1 day');
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
 --         queen.delivery, queen.ready (written).
@@ -35,11 +37,12 @@ CREATE FUNCTION queen.seek(
     consumer_group text,
     to_end boolean DEFAULT NULL,
     to_timestamp timestamptz DEFAULT NULL,
-    partition text DEFAULT NULL
+    partition text DEFAULT NULL,
+    allow_skip boolean DEFAULT false
 )
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_seek';
 
-REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar, queen_service;
+REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text, boolean) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text, boolean) TO queen_admin, queen_sidecar, queen_service;

@@ -1,13 +1,13 @@
 -- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
 --
--- It sends the same warnings as that call.
+-- It takes no allow_skip, and sends the warnings of a call that has it.
 --
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that
 --         the group has not settled, and would not get any more. A message with a dead letter is settled. With conflation, at
 --         most one message of a partition comes again.
--- Errors: The same as in queen.seek.
+-- Errors: The same as in queen.seek with allow_skip.
 -- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.substitute,
 --         queen.dead_letter_record (read).

@@ -31,10 +31,10 @@
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
 --                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
 --                     The first subscriber of an existing group gets a note if the group stands elsewhere.
---                   - refuseGap (false): such a rebuild fails instead, and creates no group.
+--                   - refuseGap (false): the call fails instead of giving one of these three notes. The libraries set it.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.
--- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused rebuild).
+-- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused group).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.

@@ -9,8 +9,7 @@
 --   option of it. The worker's group gets maxDeliveries and deadlines for itself.
 -- - A worker neither starts nor shortens retention if the queue has another group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
--- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
---   job is older than an hour.
+-- - A new group gets all stored jobs, unless start says otherwise.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created.
@@ -23,11 +22,14 @@
 --                     and no other group.
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
 --                     from queen.configure wins.
+--                   - start: oldest or now, for a group that this call creates. now skips all stored jobs.
+--                   - refuseGap (false): without start, the call fails if the group is new, and another group has run a stored
+--                     job. The libraries set it. Otherwise a note counts those jobs.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
---         the call has changed a queue that existed, or the group is new. mode is one of:
+--         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.
 --         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
--- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
+-- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range, or a refused group); QN007 (unknown setting).
 -- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
 -- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.

@@ -6,9 +6,9 @@
 --   settings        The same as in queen.declare_jobs.
 -- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds"}. mode is as in queen.declare_jobs. isDeclared says whether that call
 --         would change nothing. The others are the queue's options.
--- Errors: Those of declare_jobs.
+-- Errors: Those of declare_jobs; QN006 also if start is now, the group is new, and the queue has jobs.
 -- Example: SELECT queen.job_setup('emails');
--- Tables: queen.queue, queen.subscription, queen.first_wait (read).
+-- Tables: queen.queue, queen.subscription, queen.first_wait, and for a new group the positions of the others (read).
 -- Locks: None.
 -- Read-only: yes
 -- Inherits: pop, pop_each since 0.4.0

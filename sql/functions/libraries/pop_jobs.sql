@@ -11,7 +11,7 @@
 --   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
 --                   transactions need that.
 --   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
---                   queen.drop_queue, the call sets it up first.
+--                   queen.drop_queue, the call sets it up first. It ignores start, and refuses no group.
 -- Result: The messages. The column payload is NULL; payload_text has the payload.
 -- Errors: Those of pop and declare_jobs.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);

@@ -2,13 +2,13 @@
 
 use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::seek::Target;
-use crate::broker::groups::start;
+use crate::broker::groups::{start, subscribers};
 use crate::broker::outcomes::watch;
 use crate::broker::position;
 use crate::broker::produce::own_pushes;
 use crate::broker::rights::caller;
 use crate::broker::storage::delivery_hints::{self, sweeps};
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::report;
 use crate::pg::rows::reserve;
@@ -21,6 +21,7 @@ use crate::tables::groups::{first_wait, group_activity};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::queues::queue;
 use crate::tables::workers::worker_report;
+use queen_core::delivery::behind::SILENCE;
 use queen_core::types::TenantId;
 
 /// The part of a consumer group that is kept when the group is dropped.
@@ -31,6 +32,13 @@ pub enum Remains {
     Subscription,
 }
 
+/// What a drop does about running workers and subscribers, which would create the group again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfInUse {
+    Refuse,
+    Drop,
+}
+
 /// Drops the groups with this name in all queues, or only in one queue.
 pub fn drop_group(
     tables: &Tables,
@@ -38,10 +46,12 @@ pub fn drop_group(
     group_name: &str,
     only_queue: Option<&str>,
     remains: Remains,
+    if_in_use: IfInUse,
 ) -> Result<i64> {
     reserve::release_if_full();
     first_wait::remove(tables, tenant, only_queue, Some(group_name));
     let (mut queues, mut groups) = (Vec::new(), Vec::new());
+    let served = worker_report::served_queues(tables, tenant, group_name);
     for queue in queue::of_tenant(tables, tenant)? {
         let is_other = only_queue.is_some_and(|name| name != queue.name);
         // Skip queues in which the group does not exist, without locking anything there.
@@ -51,6 +61,11 @@ pub fn drop_group(
         own_pushes::before_group_drop(tables, tenant, &queue.name)?;
         subscription::lock_group(queue.qid, group_name);
         let Some(group) = subscription::find(tables, queue.qid, group_name) else { continue };
+        // With its subscription, the group stays, and to read again is what the caller asks for.
+        if remains == Remains::Nothing && (served.contains(&queue.name) || subscribers::are_running(tables, group.gid))
+        {
+            object_to_running(&queue.name, group_name, if_in_use)?;
+        }
         sweeps::wait_for_seeks(tables, &group);
         let detail = serde_json::json!({
             "consumerGroup": group_name, "subscriptionDeleted": remains == Remains::Nothing,
@@ -69,7 +84,7 @@ pub fn drop_group(
             "there is no queue \"{named}\", so no group is dropped; pass the group first, and then the queue"
         );
     }
-    gaps::tell(&warnings(tables, tenant, &queues, &groups, remains));
+    gaps::tell(&warnings(tables, &queues, &groups, remains));
     watch::before_group_drop(tables, &queues, &groups, IfLocked::Wait);
     let removed = drop_locked(tables, &groups, remains);
     match (remains, only_queue) {
@@ -82,16 +97,25 @@ pub fn drop_group(
     Ok(removed)
 }
 
-/// Says what the groups lose, and what a drop does not do: it stops no worker, and forgets no processed message.
-fn warnings(
-    tables: &Tables,
-    tenant: TenantId,
-    queues: &[queue::Queue],
-    groups: &[Subscription],
-    remains: Remains,
-) -> Vec<String> {
+fn object_to_running(queue: &str, group: &str, if_in_use: IfInUse) -> Result<()> {
+    let problem = format!(
+        "{} has running workers or subscribers, which create it again after a drop, and handle the stored messages once more",
+        gaps::the_group(queue, group)
+    );
+    if if_in_use == IfInUse::Refuse {
+        return Err(error(ErrorKind::GroupInUse, problem).with_hint(format!(
+            "Stop them first. A process that has not reported its stop, as after a crash, counts for {} more seconds. \
+             To drop the group while they run, pass force => true.",
+            SILENCE.seconds()
+        )));
+    }
+    gaps::tell(&[problem]);
+    Ok(())
+}
+
+/// Says what the groups lose, and that a drop forgets no processed message.
+fn warnings(tables: &Tables, queues: &[queue::Queue], groups: &[Subscription], remains: Remains) -> Vec<String> {
     let mut warnings = Vec::new();
-    let living = worker_report::living(tables, tenant);
     for (queue, group) in queues.iter().zip(groups) {
         let is_replaced = remains == Remains::Nothing
             && subscription::of_queue(tables, queue.qid).iter().any(|other| other.is_rebuild_of(&group.name));
@@ -99,16 +123,10 @@ fn warnings(
             Remains::Nothing if is_replaced => {}
             Remains::Nothing => warnings.extend(moves::of_drop(tables, queue, group)),
             Remains::Subscription => {
-                warnings.extend(moves::of_seek(tables, queue, &group.name, None, Target::Time(group.start_at)))
+                warnings.extend(moves::preview(tables, queue, &group.name, None, Target::Time(group.start_at)).warnings)
             }
         }
         let (queue, name) = (&queue.name, &group.name);
-        if let Some(workers) = living.get(&(queue.clone(), name.clone())) {
-            warnings.push(format!(
-                "{workers} running worker(s) will set up the group \"{name}\" again, and handle the stored messages of the \
-                 queue \"{queue}\" once more; to remove a group for good, stop its workers first"
-            ));
-        }
         if !is_replaced && group.has_options_with(|own| own.is_of_subscriber()) {
             warnings.push(format!(
                 "once and first_time still skip the events of the queue \"{queue}\" that the group \"{name}\" has processed; \

@@ -1,5 +1,6 @@
 //! Moves consumer groups to another position in a queue.
 
+use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::subscribe;
 use crate::broker::outcomes::{kept, watch};
 use crate::broker::position::blocked::ReplayState;
@@ -21,15 +22,23 @@ use crate::tables::groups::subscription::{self, NewSubscription, Start, Subscrip
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::queues::queue::{self, Queue};
-use crate::tables::storage::overlap;
+use crate::tables::storage::overlap::{self, Gap};
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::types::{Offset, PartitionNo, TenantId, Timestamp};
+use std::cell::Cell;
 
 #[derive(Clone, Copy)]
 pub enum Target {
     End,
     Time(Timestamp),
+}
+
+/// Whether a seek to a time may take unprocessed messages from an existing group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Skips {
+    Refuse,
+    Allow,
 }
 
 /// Moves a consumer group to another position in all partitions of the queue, or in one if the argument `only` is set.
@@ -38,7 +47,24 @@ pub enum Target {
 /// partitions' primary keys, but leaves partitions that consumers process in parallel until last.
 ///
 /// Returns the number of partitions in which the group was moved.
-pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> Result<i64> {
+pub fn seek(
+    tables: &Tables,
+    queue: &Queue,
+    group_name: &str,
+    only: Option<&Partition>,
+    target: Target,
+    skips: Skips,
+) -> Result<i64> {
+    let exists = subscription::find(tables, queue.qid, group_name).is_some();
+    let must_not_skip = exists && skips == Skips::Refuse && matches!(target, Target::Time(_));
+    // A group that the seek creates at the end has nothing to lose, repeat or lack.
+    let effect = match target {
+        Target::End if !exists => moves::Effect::default(),
+        _ => moves::preview(tables, queue, group_name, only, target),
+    };
+    if must_not_skip && effect.loses_work() {
+        return Err(effect.refusal(queue, group_name));
+    }
     let actor = settings::actor()?;
     let skips_idle = only.is_none() && !sweeps::is_small(tables, queue.qid);
     if skips_idle {
@@ -61,7 +87,11 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
         None if skips_idle => partitions_to_move(tables, queue, &group, target),
         None => (keep_committed(tables, &group, partition::all_with_uncommitted(tables, queue.qid)), 0),
     };
-    move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, &actor));
+    let has_skipped = move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, &actor));
+    // The preview has taken no lock, so a push or a rewind may have committed since.
+    if must_not_skip && has_skipped {
+        return Err(effect.refusal(queue, group_name));
+    }
     if skips_idle {
         // Each partition with messages has a hint of its own now.
         sweeps::take_all(tables, group.gid);
@@ -77,10 +107,12 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     dlq_event::note("group_repositioned", None, Some(&queue.name), &detail);
     transaction::require_durable();
     transaction::wake_consumers(queue.qid);
+    gaps::tell(&effect.warnings);
     Ok(moved)
 }
 
-/// Moves a group. `ending` is the outcome of the unsettled messages that it passes, and who has decided that.
+/// Moves a group. `ending` is the outcome of the unsettled messages that it passes, and who has decided that. Returns
+/// whether there are any.
 pub fn move_to(
     tables: &Tables,
     queue: &Queue,
@@ -88,7 +120,8 @@ pub fn move_to(
     pids: &[PartitionNo],
     target: Target,
     ending: (Outcome, &str),
-) {
+) -> bool {
+    let has_passed = Cell::new(false);
     delivery_hints::move_group(tables, group, pids, |pid, removed| {
         if matches!(target, Target::End) {
             wait_if_ahead(tables, queue, group, pid);
@@ -98,9 +131,12 @@ pub fn move_to(
         if stored.first <= stored.last
             && let Some(partition) = &partition::by_pid(tables, pid)
         {
-            note_outcomes(&Consumer { tables, queue, partition, group }, removed, stored.first, upto, ending);
+            let consumer = Consumer { tables, queue, partition, group };
+            let ended = note_outcomes(&consumer, removed, stored.first, upto, ending);
+            let mut own = ended.into_iter().flat_map(|(first, last)| consumer.foreign_replays().cut_out(first, last));
+            has_passed.set(has_passed.get() || own.any(|(first, last)| after_hole(tables, pid, first) <= last));
             let key = Substitutes { tables, group, pid };
-            match key.may_exist().then(|| Consumer { tables, queue, partition, group }.position()) {
+            match key.may_exist().then(|| consumer.position()) {
                 Some(Position::Ordered(cursor)) => blocked::before_restart(key, &cursor, upto),
                 Some(Position::Parallel(_)) => blocked::untake_after(key, upto),
                 Some(Position::Unread) | None => {}
@@ -108,16 +144,23 @@ pub fn move_to(
         }
         upto
     });
+    has_passed.get()
 }
 
-/// Records how the unsettled messages in `first..=upto` end, and forgets how later ones have ended.
+/// Returns `offset`, or that of the next message if a failed append has left it unused.
+pub(super) fn after_hole(tables: &Tables, pid: PartitionNo, offset: Offset) -> Offset {
+    if let Gap::Hole(next) = overlap::gap_at(tables, pid, offset) { next } else { offset }
+}
+
+/// Records how the unsettled messages in `first..=upto` end, and forgets how later ones have ended. Returns the
+/// recorded ranges.
 fn note_outcomes(
     consumer: &Consumer<'_>,
     removed: &[Delivery],
     first: Offset,
     upto: Offset,
     (ending, actor): (Outcome, &str),
-) {
+) -> Vec<(Offset, Offset)> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     kept::before_rewind(consumer, upto);
     let progress = consumer.progress(clock::now());
@@ -147,9 +190,11 @@ fn note_outcomes(
     settled.sort_unstable();
     let (passed, ahead) = settled.split_at(settled.partition_point(|&offset| offset <= upto));
     outcome::forget_after(tables, gid, pid, upto, ahead);
-    let record = |from: Offset, to: Offset| {
+    let mut recorded = Vec::new();
+    let mut record = |from: Offset, to: Offset| {
         if from <= to {
             outcome::record(tables, gid, pid, from, to, ending, Some(actor));
+            recorded.push((from, to));
         }
     };
     for (from, to) in ranges.into_iter().map(|(from, to)| (from.max(first), to.min(upto))) {
@@ -161,6 +206,7 @@ fn note_outcomes(
         record(next, to);
     }
     skipped.into_iter().for_each(|offset| record(offset, offset));
+    recorded
 }
 
 /// A cancel can move a group past an open append. A seek to the end must not move it back, so it waits for that append.

@@ -87,7 +87,7 @@ pub fn for_options(tables: &Tables, queue: &Queue, name: &str, start: Start) -> 
     })
 }
 
-/// Creates a missing group for a subscriber that has chosen to skip the stored messages, and so needs no notice of them.
+/// Creates a missing group for a subscriber or a worker that has chosen to skip the stored messages, and so needs no notice of them.
 pub fn for_start_now(tables: &Tables, queue: &Queue, name: &str) {
     if name != QUEUE_MODE && find_or_lock(tables, queue, name).is_none() {
         let start = start::earlier_start(tables, queue, name).map_or(Start::New, Start::NewSince);
@@ -132,7 +132,7 @@ pub fn group_is_needed(queue: &Queue, groups: &[Subscription]) -> Error {
 }
 
 /// Returns the group, or locks its name if it does not exist.
-fn find_or_lock(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
+pub fn find_or_lock(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
     subscription::find(tables, queue.qid, name).or_else(|| {
         subscription::lock_group(queue.qid, name);
         subscription::find(tables, queue.qid, name)

@@ -55,6 +55,12 @@ pub fn before_pop(
     Ok(Some((group.row.gid, group.types)))
 }
 
+/// Returns whether the group has a running subscriber. One without a library never reports, but shows itself by its pops.
+pub(super) fn are_running(tables: &Tables, gid: GroupNo) -> bool {
+    let now = clock::now();
+    Roster::new(subscriber_claim::seen_after(tables, gid, now - SILENCE), "", now).has_running()
+}
+
 /// Keeps the claim of a worker alive, or ends it. Does nothing for a group without subscribers.
 pub fn after_report(
     tables: &Tables,
@@ -160,13 +166,13 @@ impl<'a> Caller<'a> {
         queue::lock_name(self.tables, self.tenant, self.queue);
         let before = self.find()?;
         let is_new = before.is_none();
-        // A pop has no session here, and nobody would read its answer. It can still be refused.
+        // A pop has no session here, and nobody would read its answer. A rebuild can still be refused.
         let is_heard = session.is_some() || (subscriber.refuse_gap && subscriber.rebuild_of.is_some());
         let stored_queue = queue::find(self.tables, self.tenant, self.queue)?;
-        let history = match (stored_queue.as_ref().filter(|_| is_heard), before, subscriber.start) {
-            (Some(queue), None, _) => new_group::of_subscriber(self.tables, queue, self.group, subscriber)?,
-            (Some(queue), Some(group), Some(start)) if group.types.is_empty() => {
-                new_group::of_prepared(self.tables, queue, self.group, start).map(Line::Warning)
+        let history = match (stored_queue.as_ref().filter(|_| is_heard), before) {
+            (Some(queue), None) => new_group::of_subscriber(self.tables, queue, self.group, subscriber)?,
+            (Some(queue), Some(group)) if group.types.is_empty() => {
+                new_group::of_prepared(self.tables, queue, self.group, subscriber)?
             }
             _ => None,
         };

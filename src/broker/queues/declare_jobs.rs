@@ -1,18 +1,20 @@
 //! Sets up a queue for a worker. [`queen_core::jobs::job_queue`] has the rules.
 
 use super::{configure, service_rights};
-use crate::broker::groups::gaps::new_group::{self, Line};
+use crate::broker::groups::gaps::new_group;
 use crate::broker::groups::options as group_options;
+use crate::broker::groups::seek::{self, Skips, Target};
 use crate::broker::groups::subscribe;
 use crate::broker::position::parallel::least_option;
 use crate::broker::rights::caller;
 use crate::error::Result;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::groups::subscription::{Start, Subscription};
+use crate::tables::groups::subscription::{QUEUE_MODE, Start, Subscription};
 use crate::tables::groups::{first_wait, subscription};
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::defaults::Preset;
+use queen_core::events::StartAt;
 use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
 use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
 use queen_core::types::TenantId;
@@ -64,6 +66,7 @@ pub fn describe(
     settings: &Settings,
 ) -> Result<serde_json::Value> {
     with_queue(tables, tenant, name, group, |found, now| {
+        found.map(|queue| new_group::of_undeclared_worker(tables, queue, group, settings)).transpose()?;
         let mut wanted = now.clone();
         wanted.declare(settings, || Parallel::None);
         let is_parallel = now.group.over(&now.options).parallel == Parallel::All && !settings.ordered;
@@ -75,7 +78,8 @@ pub fn describe(
     })
 }
 
-/// Declares for a worker that starts, and tells it which jobs a new group repeats.
+/// Declares for a worker that starts. Only this decides where a new group begins: if its queue is dropped under a running
+/// worker, that must neither stop nor skip the next jobs.
 pub fn declare_at_start(
     tables: &Tables,
     tenant: TenantId,
@@ -84,16 +88,28 @@ pub fn declare_at_start(
     settings: &Settings,
 ) -> Result<Answer> {
     queue::lock_name(tables, tenant, name);
-    let history = queue::find(tables, tenant, name)?.and_then(|queue| new_group::of_worker(tables, &queue, group));
-    let mut answer = declare(tables, tenant, name, group, settings)?;
-    match history {
-        Some(Line::Warning(line)) => answer.notes.push(line),
-        Some(Line::Info(line)) => {
-            answer.changes = Some(answer.changes.into_iter().chain([line]).collect::<Vec<_>>().join("; "))
+    let mut warning = None;
+    if let Some(queue) = queue::find(tables, tenant, name)? {
+        warning = new_group::of_worker(tables, &queue, group, settings)?;
+        if settings.start == Some(StartAt::Now) {
+            start_now(tables, &queue, group)?;
         }
-        None => {}
     }
+    let mut answer = declare(tables, tenant, name, group, settings)?;
+    answer.notes.extend(warning);
     Ok(answer)
+}
+
+/// Creates a missing group behind all stored jobs.
+fn start_now(tables: &Tables, queue: &Queue, group: &str) -> Result<()> {
+    if group != QUEUE_MODE {
+        subscribe::for_start_now(tables, queue, group);
+    } else if subscribe::find_or_lock(tables, queue, group).is_none() {
+        // The default group has no start of its own. The skipped jobs may belong to flows of other queues.
+        let _caller = caller::enter_as_queen();
+        seek::seek(tables, queue, group, None, Target::End, Skips::Allow)?;
+    }
+    Ok(())
 }
 
 fn declare(tables: &Tables, tenant: TenantId, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
@@ -127,8 +143,9 @@ fn set_up(
     if after.group != before.group {
         group_options::store(tables, &queue, &lock_own(&queue), &after.group);
     }
-    // Retention waits only for groups that exist, and this one's worker may start long after the others.
-    if after.options.completed_retention_seconds > 0 {
+    // Retention waits only for groups that exist, and this one's worker may start long after the others. By then, they
+    // have finished jobs, for which a new group would be refused.
+    if after.options.completed_retention_seconds > 0 || settings.refuse_gap {
         subscribe::for_worker(tables, &queue, group);
     }
     Ok(answer)

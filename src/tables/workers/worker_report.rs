@@ -142,6 +142,22 @@ pub fn queues_if_alive(tables: &Tables, tenant: TenantId, name: &str, group: &st
     last.map(|(_, queues)| queues.lines().map(str::to_owned).collect()).unwrap_or_default()
 }
 
+/// Returns the queues of the group's workers that have neither stopped nor fallen silent. A stuck worker counts, too.
+pub fn served_queues(tables: &Tables, tenant: TenantId, group: &str) -> HashSet<String> {
+    let table = tables.worker_report().borrow();
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
+    let mut newest = HashMap::<String, (Stored, String)>::new();
+    while let Some(row) = scan.forward() {
+        let (name, stored) = (row.get(NAME), Stored::of(&row));
+        if row.get(CONSUMER_GROUP) == group && newest.get(name).is_none_or(|(other, _)| other.seen_at < stored.seen_at)
+        {
+            newest.insert(name.to_owned(), (stored, row.get(QUEUES).to_owned()));
+        }
+    }
+    let running = newest.values().filter(|(stored, _)| stored.is_alive(clock::now()));
+    running.flat_map(|(_, queues)| queues.lines().map(str::to_owned)).collect()
+}
+
 /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
 pub fn able(tables: &Tables, tenant: TenantId, heard_since: Timestamp) -> Vec<Able> {
     let (table, now) = (tables.worker_report().borrow(), clock::now());

@@ -124,12 +124,12 @@ class Days(Incident):
         self.remove("ledger-2")
 
     def rename(self) -> None:
-        """Get a warning that counts the repeated events, and follow its advice."""
+        """Get a refusal that counts the repeated events, and follow its advice."""
         self.stop_process("ledger")
-        self.deploy("ledger", "ledger-renamed")
-        expect(self.wrong_accounts("ledger-renamed", 2 * self.stored_days()), set())
-        expect_logged("ledger-renamed", "WARNING", f"starts with {self.stored_days() * EVENTS_A_DAY} stored")
-        self.remove("ledger-renamed")
+        self.spawn("renamed", [*WORKER, "ledger"], DATABASE_URL=self.url, BOOK="ledger-renamed")
+        assert self.processes["renamed"].wait(400) != 0
+        self.stop_process("renamed")
+        expect_logged("renamed", "", f"would start with {self.stored_days() * EVENTS_A_DAY} stored")
         self.deploy("ledger")
 
     def add_mailers(self) -> None:

@@ -5,8 +5,10 @@ use super::{History, literal};
 use crate::connection::Json;
 use crate::reference::outcomes::Outcome;
 use crate::reference::position::Position;
-use crate::reference::{Name, QUEUE_MODE};
+use crate::reference::{Name, Partition, Place, QUEUE_MODE, State};
 use crate::themes::BY_NAME;
+
+const SKIP_REFUSED: &str = "QN015";
 
 impl History {
     /// Returns the time of a message of the queue, or the time before all.
@@ -41,8 +43,27 @@ impl History {
             return;
         }
         let target = time.map_or("to_end => true".to_owned(), |time| format!("to_timestamp => {}", timestamp(time)));
-        let sql = format!("SELECT queen.seek('{queue}', '{group}', {target}, partition => {})", literal(only));
-        let Some(moved) = self.call(&sql) else { return };
+        let seek = format!("SELECT queen.seek('{queue}', '{group}', {target}, partition => {}", literal(only));
+        let is_guarded = time.is_some() && !is_new && self.step.is_multiple_of(2);
+        let may_skip = time.is_some() && !is_new && !is_guarded;
+        let is_in_doubt = self.held_by_others().next().is_some();
+        let errors: &[&str] = if is_guarded { &[SKIP_REFUSED] } else { &[] };
+        let moved = match self.try_call(&format!("{seek}, allow_skip => {may_skip})"), errors) {
+            Ok(moved) => moved,
+            Err(code) => {
+                let places = state.places_of_group(queue, group);
+                let has_reason = |place: &Place| {
+                    let position = state.position(place);
+                    only.is_none_or(|name| name == place.partition)
+                        && (would_skip(&state, place, time)
+                            || position.is_held_up()
+                            || !position.substitutes.is_empty())
+                };
+                let is_right = code != SKIP_REFUSED || is_in_doubt || places.iter().any(has_reason);
+                ensure!(is_right, "the seek is refused, although it skips nothing");
+                return;
+            }
+        };
         self.hold(Hold::Group(queue, group));
         if is_new {
             let new = self.new_group(time.unwrap_or(self.now.earliest), only.is_none());
@@ -55,7 +76,8 @@ impl History {
         ensure_same!(moved.number(), places.len() as i64, "the result of seek");
         for place in places {
             let partition = state.partition(&place);
-            let floor = partition.offset_before(time.unwrap_or(i64::MAX)).max(partition.start - 1);
+            let floor = floor_at(partition, time);
+            ensure!(!is_guarded || !would_skip(&state, &place, time), "lost: the seek skips a message unasked");
             let is_parallel = state.position(&place).is_parallel;
             self.end_up_to(&place, &Position::after(floor), |_| Outcome::Skipped);
             self.leave_position(&place);
@@ -161,6 +183,15 @@ impl History {
             self.change(move |state| state.drop_group(queue, group, id));
         }
     }
+}
+
+fn floor_at(partition: &Partition, time: Option<i64>) -> i64 {
+    partition.offset_before(time.unwrap_or(i64::MAX)).max(partition.start - 1)
+}
+
+fn would_skip(state: &State, place: &Place, time: Option<i64>) -> bool {
+    let (partition, position) = (state.partition(place), state.position(place));
+    position.unsettled(partition).iter().any(|message| message.offset <= floor_at(partition, time))
 }
 
 fn timestamp(time: i64) -> String {

@@ -7,6 +7,7 @@ mod group_start;
 mod ignored_events;
 mod new_event_types;
 mod pause;
+mod repeats_and_skips;
 mod seek_and_drop;
 mod subscriber_claims;
 pub mod subscribers;

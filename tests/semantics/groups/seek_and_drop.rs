@@ -29,7 +29,10 @@ async fn a_seek_to_a_time_continues_with_the_first_segment_stored_at_or_after_it
         ("2026-01-04", ""),
         ("infinity", ""),
     ] {
-        assert_eq!(db.rows(&format!("SELECT queen.seek('q', 'g', to_timestamp => '{time}')")).await, "1");
+        assert_eq!(
+            db.rows(&format!("SELECT queen.seek('q', 'g', to_timestamp => '{time}', allow_skip => true)")).await,
+            "1"
+        );
         let batch = db.pop("'q', 'g', batch => 9").await;
         assert_eq!(batch.ids, wanted, "{time}");
     }
@@ -149,7 +152,7 @@ async fn a_preview_of_a_seek_predicts_its_effect() {
     }
     let unsettled = "SELECT sum(last_offset - settled) FROM queen.group_partitions WHERE consumer_group = 'g'";
     assert_eq!(db.rows("SELECT total_lag FROM queen.consumer_groups").await, "6", "the group reads x and y");
-    db.run("SELECT queen.seek('q', 'g', to_timestamp => now() - interval '1 minute')").await;
+    db.run("SELECT queen.seek('q', 'g', to_timestamp => now() - interval '1 minute', allow_skip => true)").await;
     assert_eq!(db.rows(unsettled).await, "6", "11 before + 1 again - 6 skipped");
     assert_eq!(db.rows("SELECT * FROM queen.seek_preview('q', 'new', to_end => true)").await, "3|0|15");
     assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "1", "a preview creates no group");

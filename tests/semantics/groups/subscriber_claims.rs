@@ -197,8 +197,8 @@ async fn an_older_ignore_gives_way_to_a_newer_handler_unless_it_protects_a_handl
 async fn a_drop_warns_of_running_workers_and_of_remembered_events() {
     let db = Db::new().await;
     let warnings = || {
-        let text = db.notices("SELECT queen.drop_consumer_group('g')");
-        (text.contains("1 running worker"), text.contains("first_time"))
+        let text = db.notices("SELECT queen.drop_consumer_group('g', force => true)");
+        (text.contains("has running workers"), text.contains("first_time"))
     };
     Process::start(&db, "mailer", json!({})).await;
     assert_eq!(warnings(), (true, true));

@@ -254,7 +254,7 @@ async fn every_function_reports_a_damaged_segment_and_seek_skips_it() {
     let (state, message) = db.error("SELECT * FROM queen.pop('q', partition => 'Default')").await;
     assert_eq!(state, "QN011");
     assert!(message.contains("offset 2"), "{message}");
-    db.run("SELECT queen.seek('q', '__QUEUE_MODE__', to_timestamp => (SELECT created_at FROM queen.segment WHERE base = 3))").await;
+    db.run("SELECT queen.seek('q', '__QUEUE_MODE__', to_timestamp => (SELECT created_at FROM queen.segment WHERE base = 3), allow_skip => true)").await;
     assert_eq!(db.pop("'q', batch => 9").await.ids, "d");
 }
 

@@ -46,7 +46,7 @@ async fn rules_that_may_apply_to_a_group_are_not_reported() {
         &[&python, PLAIN_CONSUMER, of_other_queue],
         &[PLAIN_CONSUMER, &python],
         &[SUBSCRIBER, PLAIN_CONSUMER],
-        &[&python, PLAIN_CONSUMER, "SELECT queen.drop_consumer_group('jobs', 'q')"],
+        &[&python, PLAIN_CONSUMER, "SELECT queen.drop_consumer_group('jobs', 'q', force => true)"],
     ] {
         let db = queue_with(RULES, consumers).await;
         assert_eq!(db.rows(&format!("SELECT subject {FINDING}")).await, "", "{consumers:?}");

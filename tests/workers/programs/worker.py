@@ -129,7 +129,7 @@ async def reset(id: str, runs: list[str]) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    names = ("lease", "grace", "concurrency", "group", "queues", "ordered")
+    names = ("lease", "grace", "concurrency", "group", "start", "queues", "ordered")
     names += ("unknown_jobs_wait", "until_empty", "health_file", "timeout")
     if SETTINGS.get("trace"):
         from telemetry import write_spans

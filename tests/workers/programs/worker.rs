@@ -4,7 +4,7 @@ use crate::rust_telemetry::Lines;
 use anyhow::Context as _;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};
 use opentelemetry_sdk::trace::SdkTracerProvider;
-use queen_jobs::{Context, Job, JobError, Pool, Retry, State, Worker};
+use queen_jobs::{Context, Job, JobError, Pool, Retry, StartAt, State, Worker};
 use serde::{Deserialize, Serialize};
 use std::io::{Seek, Write};
 use std::path::PathBuf;
@@ -28,6 +28,7 @@ struct Settings {
     grace: f64,
     concurrency: usize,
     group: Option<String>,
+    start: Option<String>,
     #[serde(default)]
     queues: Vec<String>,
     #[serde(default)]
@@ -196,6 +197,9 @@ async fn serve() -> Result<(), queen_jobs::Error> {
             "quiet.1", "quiet.2", "quiet.3", "quiet.4", "quiet.5", "quiet.6", "quiet.7", "quiet.8", "quiet.9"
         );
     }
+    if let Some(start) = &SETTINGS.start {
+        worker = worker.start(if start == "now" { StartAt::Now } else { StartAt::Oldest });
+    }
     if SETTINGS.ordered {
         worker = worker.ordered();
     }
@@ -242,7 +246,8 @@ pub fn main() -> ! {
     std::process::exit(match runtime.block_on(serve()) {
         Ok(()) => 0,
         Err(error) => {
-            eprintln!("ERROR {error}");
+            // Only its source has the text of the server.
+            eprintln!("ERROR {error}: {error:?}");
             1
         }
     })

@@ -39,8 +39,8 @@ class Subscriber:
 
     The group's position is stored under its name, so keep that name. No option changes what other groups get.
 
-    - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. A rebuild needs an
-      explicit `"oldest"` if events are deleted. A group that exists goes on.
+    - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. It must be explicit
+      for a rebuild that lacks deleted events, and for a group that seems renamed. A group that exists goes on.
     - `ordered`: the events of a key come one after the other, also through retries.
     - `block_on_dead_letter`: the later events of a key wait until its dead letter is replayed, repaired or discarded.
       `None` keeps what the group has. A new ordered group has it on.

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from ._common.input import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
 from ._common.log import logger
@@ -59,6 +59,8 @@ class Worker:
     - `queues`: the queues that the worker asks first, in this order, so that an urgent queue can come first. The other
       queues of the jobs follow, and take turns.
     - `group`: the consumer group. Each group runs every job of a queue. By default, all workers share one group.
+    - `start`: a new group starts with the `"oldest"` stored job, or skips all stored jobs with `"now"`. Without this, a
+      worker refuses a new group that would repeat the jobs of another. A group that exists goes on.
     - `lease`: after which time other workers get the jobs of this one if its process dies. The worker renews its
       leases, so jobs can take longer.
     - `grace`: how long running jobs may go on when the worker stops, by default 25 seconds.
@@ -113,6 +115,7 @@ class Worker:
         timeout: float | timedelta | Unset | None = UNSET,
         until_empty: bool = False,
         health_file: str | os.PathLike[str] | None = None,
+        start: Literal["oldest", "now"] | None = None,
     ) -> None:
         self.jobs = {job.name: job for job in jobs}
         if (not jobs and lookup is None) or len(self.jobs) < len(jobs):
@@ -123,6 +126,9 @@ class Worker:
             raise ValueError(f"lease must be at most {MAX_LEASE} seconds, which is a week")
         if keep_finished is not None and not 0 < seconds(keep_finished) <= MAX_PAUSE:
             raise ValueError("keep_finished must be more than 0 seconds, and at most ten years")
+        if start not in (None, "oldest", "now"):
+            raise ValueError(f'`start` must be "oldest" or "now", but got {start!r}')
+        self.start = start
         self.lookup, self.ranked_queues = lookup, list(queues)
         others = [*(job.queue for job in jobs), *(() if lookup is None else lookup.queues)]
         self.queues = list(dict.fromkeys([*self.ranked_queues, *sorted(others)]))
@@ -235,7 +241,9 @@ class Worker:
 
     def settings_for(self, queue: str) -> dict[str, object]:
         """Return the argument of `queen.declare_jobs`."""
-        settings: dict[str, object] = {"attempts": self.attempts, "ordered": self.ordered}
+        settings: dict[str, object] = {"attempts": self.attempts, "ordered": self.ordered, "refuseGap": True}
+        if self.start is not None:
+            settings["start"] = self.start
         if self.command_defaults:
             settings |= {"copies": False, "keepSeconds": int(seconds(COMMAND_KEEPS_FINISHED))}
         if self.dead_suffix is not None:

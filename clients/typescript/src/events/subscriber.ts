@@ -24,8 +24,8 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   /** The consumer group, which is mostly the name of the service. Keep it: the position is stored under it. */
   group: string;
   /**
-   * A new group starts with the oldest stored event, as by default, or now. A rebuild needs `"oldest"` if events are deleted.
-   * A group that exists goes on.
+   * A new group starts with the oldest stored event, as by default, or now. It must be explicit for a rebuild that lacks
+   * deleted events, and for a group that seems renamed. A group that exists goes on.
    */
   start?: "oldest" | "now" | undefined;
   /** The events of a key come one after the other, also through retries. Default: true. */

@@ -20,6 +20,11 @@ export interface WorkerOptions {
   queues?: readonly string[] | undefined;
   /** The consumer group. Each group runs every job of a queue. By default, all workers share one group. */
   group?: string | undefined;
+  /**
+   * A new group starts with the oldest stored job, or skips all stored jobs with `"now"`. Without this, a worker refuses a
+   * new group that would repeat the jobs of another. A group that exists goes on.
+   */
+  start?: "oldest" | "now" | undefined;
   /** The jobs with the same `key` run one after the other, also through retries. */
   ordered?: boolean | undefined;
   /** After this time, other workers get the jobs of a dead one. Jobs can take longer. Default: 60 s. */
@@ -48,7 +53,7 @@ export interface WorkerOptions {
 }
 
 const OPTIONS = [
-  ...(["jobs", "cron", "concurrency", "queues", "group", "ordered", "lease", "grace"] as const),
+  ...(["jobs", "cron", "concurrency", "queues", "group", "start", "ordered", "lease", "grace"] as const),
   ...(["keepFinished", "unknownJobsWait", "untilEmpty", "healthFile", "onError", "logger"] as const),
 ];
 
@@ -76,6 +81,7 @@ export function readSettings(options: WorkerOptions, events?: object) {
     rates: readRates(jobs.values()),
     concurrency: count("concurrency", options.concurrency ?? 16),
     group: text("group", options.group ?? DEFAULT_GROUP),
+    start: optional("start", options.start, (name, at) => oneOf(name, at, ["oldest", "now"])),
     ordered: oneOf("ordered", options.ordered ?? false, [true, false]),
     lease: wholeSeconds("lease", options.lease ?? "60s", MAX_LEASE_SECONDS),
     grace: seconds("grace", options.grace ?? "25s"),

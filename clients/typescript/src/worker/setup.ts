@@ -28,12 +28,10 @@ export interface Declared {
 }
 
 function queueOptionsOf(settings: Settings): object {
-  const { ordered, events } = settings;
+  const { ordered, start, keepFinished, events } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
-  const isRebuild = events && "rebuildOf" in events && events.rebuildOf !== undefined;
-  return events
-    ? { ...events, attempts, refuseGap: isRebuild || undefined }
-    : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
+  const own = events ?? { ordered, start, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: keepFinished };
+  return { ...own, attempts, refuseGap: true };
 }
 
 /** An older extension would run the jobs by other rules. If there is none, the next statement fails. */
@@ -47,9 +45,20 @@ async function checkExtension(connection: Connection): Promise<void> {
   }
 }
 
+/** If a later queue refuses the group, fails before the first one has it. Retention would wait for it there. */
+async function checkNewGroup(connection: Connection, settings: Settings): Promise<void> {
+  for (const queue of settings.start ? [] : settings.queues.slice(1)) {
+    const values = [queue, settings.group, JSON.stringify(queueOptionsOf(settings))];
+    await connection.fetch(JOB_SETUP, values).catch((error) => {
+      if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+    });
+  }
+}
+
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
   const { group, ordered, events, logger } = settings;
   await checkExtension(connection);
+  await checkNewGroup(connection, settings);
   const queueOptions = queueOptionsOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   const refusals = new Map<string, unknown>();

@@ -85,6 +85,11 @@ impl<'a> Roster<'a> {
         self.entries.is_empty() || self.heard_since > self.now - SILENCE
     }
 
+    /// Returns whether a subscriber has declared, popped or reported within [`SILENCE`], and has not stopped since.
+    pub fn has_running(&self) -> bool {
+        self.entries.iter().any(|entry| entry.claim.is_alive(Timestamp::MIN, self.now))
+    }
+
     /// Returns the entry of a worker that has not stopped.
     pub fn of_worker(&self, worker: &str) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.worker == worker && !entry.claim.is_stopped)

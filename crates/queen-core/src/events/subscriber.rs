@@ -35,17 +35,17 @@ pub struct Subscriber {
     pub rebuild_of: Option<String>,
     /// `None` starts like `Oldest`, but nobody has confirmed that.
     pub start: Option<StartAt>,
-    /// Whether a new rebuild without `start` fails if events are deleted.
+    /// Whether the declaration fails, instead of warning, if the group would repeat, skip or lack events unasked.
     pub refuse_gap: bool,
 }
 
-/// Where a group starts that a subscriber creates.
+/// Where a group starts that a subscriber or a worker creates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StartAt {
-    /// With the oldest stored event.
+    /// With the oldest stored message.
     Oldest,
-    /// Behind all stored events.
+    /// Behind all stored messages.
     Now,
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod settlement;
 pub(crate) mod statement;
 
 use crate::errors::Error;
+use crate::subscriber::StartAt;
 use delivery::{Delivered, Leased, MessageKey};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -216,6 +217,9 @@ pub(crate) struct QueueSetup<'a> {
     /// The highest number of attempts among the worker's job types. The limit for crashes follows from it.
     pub attempts: u32,
     pub is_ordered: bool,
+    pub start: Option<StartAt>,
+    /// Whether a new group without `start` is refused if it would repeat the jobs of another.
+    pub refuses_gap: bool,
     pub keep_finished: Option<Duration>,
     /// The queue for copies of dead letters. `None` keeps the present option, which is `.dead` in a new queue. An empty
     /// text means no copies.
@@ -232,12 +236,14 @@ impl QueueSetup<'_> {
         let positive = |number: u64| number.clamp(1, i32::MAX as u64);
         if let Some(mut settings) = self.events.cloned() {
             settings["attempts"] = positive(self.attempts.into()).into();
-            if settings.get("rebuildOf").is_some() {
-                settings["refuseGap"] = true.into();
-            }
+            settings["refuseGap"] = self.refuses_gap.into();
             return settings;
         }
         let mut settings = serde_json::json!({"attempts": positive(self.attempts.into()), "ordered": self.is_ordered});
+        settings["refuseGap"] = self.refuses_gap.into();
+        if let Some(start) = self.start {
+            settings["start"] = start.as_str().into();
+        }
         if let Some(name) = &self.dead_letter_to {
             settings["deadLetterTo"] = name.as_str().into();
         }

@@ -33,6 +33,7 @@ pub(crate) async fn declare_on(
     rates: &BTreeMap<String, Rate>,
 ) -> Result<Vec<Queue>, Error> {
     broker.check_version().await?;
+    check_new_group(broker, worker).await?;
     let mut queues = Vec::new();
     for name in worker.all_queues() {
         let setup = wanted(worker, &name, rates);
@@ -42,6 +43,20 @@ pub(crate) async fn declare_on(
     Ok(queues)
 }
 
+/// If a later queue refuses the group, fails before the first one has it. Retention would wait for it there.
+async fn check_new_group(broker: &dyn Backend, worker: &Worker) -> Result<(), Error> {
+    if worker.start.is_some() {
+        return Ok(());
+    }
+    for name in worker.all_queues().into_iter().skip(1) {
+        match broker.read_setup(&wanted(worker, &name, &BTreeMap::new())).await {
+            Err(error) if !error.is_permission_denied() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 fn wanted<'a>(worker: &'a Worker, queue: &'a str, rates: &BTreeMap<String, Rate>) -> QueueSetup<'a> {
     let attempts = worker.handlers.values().map(|one| one.retry.max_attempts()).max();
     QueueSetup {
@@ -49,6 +64,8 @@ fn wanted<'a>(worker: &'a Worker, queue: &'a str, rates: &BTreeMap<String, Rate>
         group: &worker.group,
         attempts: attempts.unwrap_or(Retry::default().max_attempts()),
         is_ordered: worker.is_ordered,
+        start: worker.start,
+        refuses_gap: true,
         dead_letter_to: match &worker.dead_letter_copies {
             DeadLetterCopies::Unchanged => None,
             DeadLetterCopies::Suffix(suffix) => Some(format!("{queue}{suffix}")),
@@ -108,6 +125,7 @@ pub(super) async fn declare_at_start(
 /// As [`declare_on`] without rate limits, but takes a queue as it is if the login may not declare it.
 async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     broker.check_version().await?;
+    check_new_group(broker, worker).await?;
     let (mut queues, mut others, mut grants) = (Vec::new(), Vec::new(), Vec::new());
     // A role holds for all queues, and each refusal is an error in the server's log.
     let mut lacks_role = false;

@@ -20,12 +20,17 @@ export function MoveButton({ queue, group, done }: { queue: string; group: strin
 function MoveDialog({ queue, group, done, close }: { queue: string; group: string; done: Reload; close: () => void }) {
     const [to, setTo] = useState("end")
     const [time, setTime] = useState(() => localTime(new Date(Date.now() - 3600_000).toISOString()))
-    const position: Position | null = to === "end" ? { toEnd: true } : to === "beginning" ? { timestamp: "-infinity" } : time ? { timestamp: new Date(time).toISOString() } : null
+    const [maySkip, setMaySkip] = useState(false)
+    const position: Position | null = to === "end" ? { toEnd: true }
+        : to === "beginning" ? { timestamp: "-infinity", refuseSkip: true }
+        : time ? { timestamp: new Date(time).toISOString(), refuseSkip: !maySkip } : null
     const { data, error, fresh } = useLoaded(position && JSON.stringify(position), () => trySeek(queue, group, position!))
     const choice = (value: string, text: string) =>
         <label class="check"><input type="radio" name="to" value={value} checked={to === value} onChange={() => setTo(value)} />{text}</label>
-    const effect = !data || !fresh ? "" : data.again > 0 ? `deliver ${count(data.again, "message")} again` : data.skipped > 0 ? `skip ${count(data.skipped, "message")}` : ""
-    return <Confirm title={`Move ${groupPhrase(group)} of queue ${quoted(queue)}`} close={close} disabled={!effect}
+    const effects = !data || !fresh ? [] : [data.again > 0 && `deliver ${count(data.again, "message")} again`, data.skipped > 0 && `skip ${count(data.skipped, "message")}`]
+    const effect = effects.filter(Boolean).join(", and ")
+    const lacksConsent = to === "time" && !maySkip && !!data && data.skipped > 0
+    return <Confirm title={`Move ${groupPhrase(group)} of queue ${quoted(queue)}`} close={close} disabled={!effect || lacksConsent}
         button={effect ? `Move and ${effect}` : "Move"}
         action={async () => {
             await seek(queue, group, position!)
@@ -35,12 +40,14 @@ function MoveDialog({ queue, group, done, close }: { queue: string; group: strin
             <legend>Continue with</legend>
             {choice("end", "new messages only")}{choice("beginning", "the oldest stored message")}{choice("time", "messages since a time")}
             {to === "time" && <label>Time<input type="datetime-local" required value={time} onInput={event => setTime(event.currentTarget.value)} /></label>}
+            {to === "time" && <label class="check"><input type="checkbox" checked={maySkip} onChange={event => setMaySkip(event.currentTarget.checked)} />Skip older messages that the group has not handled</label>}
         </fieldset>
         {to === "time" && time && <p>The group continues with the first message since {exactTime(time)}.</p>}
         {error && <p class="dead">{error.text}</p>}
         <p role="status">{!data || !fresh ? "" : !effect ? "This changes nothing: the group is there already." : <>
             {data.again > 0 && `${count(data.again, "message")} will be delivered again, in ${count(data.partitions, "partition")}. `}
             {data.skipped > 0 && `The group will never get ${count(data.skipped, "message")}.`}
+            {lacksConsent && " Choose an earlier time, or allow the move to skip them."}
         </>}</p>
         {fresh && <Warnings of={data?.warnings} />}
         {position && <CopyAs commands={seekCommands(queue, group, position)} />}

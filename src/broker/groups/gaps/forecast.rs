@@ -34,6 +34,11 @@ impl Offsets {
         self.count_up_to(Offset::MAX)
     }
 
+    /// Moves the beginning of each range.
+    pub fn starting_at(&self, start: impl Fn(Offset) -> Offset) -> Self {
+        Self::new(self.0.iter().map(|&(first, last)| (start(first), last)))
+    }
+
     pub fn only_last(&self) -> Self {
         Self::new(self.0.last().map(|&(_, last)| (last, last)))
     }

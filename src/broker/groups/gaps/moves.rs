@@ -4,10 +4,11 @@ use super::forecast::Forecast;
 use super::history::History;
 use super::{marks, the_group};
 use crate::broker::groups::mark_lifetime::Lifetime;
-use crate::broker::groups::seek::{Target, committed_after, visit_affected};
+use crate::broker::groups::seek::{Target, after_hole, committed_after, visit_affected};
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, blocked};
 use crate::broker::storage::survey::Survey;
+use crate::error::{Error, ErrorKind, error};
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_state;
@@ -37,6 +38,26 @@ pub struct Effect {
 }
 
 impl Effect {
+    /// Returns whether the group would skip a message, or go on without a dead letter that blocks its key.
+    pub fn loses_work(&self) -> bool {
+        self.skipped + self.freed_keys > 0
+    }
+
+    /// Returns the error for a seek that may not skip.
+    pub fn refusal(&self, queue: &Queue, group: &str) -> Error {
+        let loss = match (self.skipped, self.freed_keys) {
+            (0, 0) => "skip messages that have just become available".to_owned(),
+            (0, keys) => format!("go on without the dead letters of {keys} blocked key(s)"),
+            (messages, 0) => format!("skip {messages} message(s) that it has not handled"),
+            (messages, keys) => format!(
+                "skip {messages} message(s) that it has not handled, and go on without the dead letters of {keys} blocked key(s)"
+            ),
+        };
+        error(ErrorKind::SeekTarget, format!("at this time, {} would {loss}", the_group(&queue.name, group))).with_hint(
+            "Choose an earlier time, or let the group finish its older messages first. To skip them, pass allow_skip => true.",
+        )
+    }
+
     /// To get messages again is the purpose of a seek back, so that alone causes no warning.
     fn describe(&self, subject: &str) -> Vec<String> {
         let Effect { unhandled, freed_keys, forgotten, open_dead_letters, .. } = *self;
@@ -111,7 +132,8 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
             }
             None => Forecast::of_new_group(stored, upto),
         };
-        let skipped = without_seek.without(&with_seek).count();
+        let skipped =
+            without_seek.without(&with_seek).starting_at(|first| after_hole(tables, partition.pid, first)).count();
         if group.as_ref().is_some_and(|group| group.conflation) {
             with_seek = with_seek.only_last();
         }
@@ -151,16 +173,6 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
             .extend(describe_deleted(tables, queue, only, time, deleted).map(|text| format!("{subject} {text}")));
     }
     effect
-}
-
-/// A group that the seek creates at the end has nothing to lose, repeat or lack.
-pub fn of_seek(tables: &Tables, queue: &Queue, group: &str, only: Option<&Partition>, target: Target) -> Vec<String> {
-    let exists = subscription::find(tables, queue.qid, group).is_some();
-    if exists || matches!(target, Target::Time(_)) {
-        preview(tables, queue, group, only, target).warnings
-    } else {
-        Vec::new()
-    }
 }
 
 /// Returns a warning if a dropped group leaves work behind.

@@ -121,7 +121,7 @@ async def test_each_group_gets_the_jobs_of_a_key_in_order():
 
     ids = step.with_options(key="customer").enqueue_many(db, [{"n": n} for n in range(3)])
     for group in ("billing", "mail"):
-        async with running(Worker(step, group=group, ordered=True)):
+        async with running(Worker(step, group=group, ordered=True, start="oldest")):
             await until(lambda group=group: job_state(db, "ordered", ids[2], group=group) == "done")
     assert seen == {"billing": [0, 0, 1, 2], "mail": [0, 0, 1, 2]}
     assert cancel(db, "ordered", ids[0], group="mail") == "done"

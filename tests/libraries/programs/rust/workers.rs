@@ -3,7 +3,7 @@ use queen_jobs::queuey::QueenBackend;
 use queen_jobs::{
     Attempt, AttemptResult, BoxError, Cancelled, Context, DeadLetter, Error, JobError, JobState, Options,
 };
-use queen_jobs::{Job, Pool, State, Stats, Worker, cancel, declare, job_state};
+use queen_jobs::{Job, Pool, StartAt, State, Stats, Worker, cancel, declare, job_state};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ async fn each_group_gets_the_jobs_of_a_key_in_order(db: &Db) {
     for group in ["billing", "mail"] {
         let log = Log::default();
         let handler = async |Step(task): Step, context: Context, State(log): State<Log>| act(task, context, log).await;
-        let worker = Worker::new().state(log.clone()).handle(handler).group(group).ordered();
+        let worker = Worker::new().state(log.clone()).handle(handler).group(group).ordered().start(StartAt::Oldest);
         db.run(worker, Box::pin(until(async || log.entries().len() >= 4))).await;
         assert_eq!(log.entries(), ["flaky 1+0", "flaky 2+0", "second 1+0", "third 1+0"]);
     }

@@ -90,7 +90,7 @@ test("each group gets the jobs of a key in order", async () => {
       if (n === 0 && attempt === 1) throw new Error("once more");
     });
     const isDone = async () => (await step.state(pool, last, ofGroup)) === "done";
-    await withWorker({ jobs: [handled], group, ordered: true }, () => until(isDone));
+    await withWorker({ jobs: [handled], group, ordered: true, start: "oldest" }, () => until(isDone));
     assert.deepEqual(seen, [0, 0, 1, 2]);
     assert.equal(await step.cancel(pool, last, ofGroup), "done");
   }

@@ -63,9 +63,8 @@ async fn a_queue_that_refuses_order_points_to_its_groups() {
 async fn a_workers_new_group_is_told_which_jobs_it_repeats() {
     let db = Db::new().await;
     work_in_parallel(&db, "g").await;
-    let counts = r#"starts with 4 stored job(s), of which the group "g" is done with 2"#;
-    let early = db.rows("SELECT a -> 'notes', a ->> 'changes' FROM queen.declare_jobs('q', 'early') a").await;
-    assert!(early.starts_with("[]|") && early.contains(counts), "{early}");
+    let counts = r#"start with 4 stored job(s), of which the group "g" is done with 2"#;
+    assert!(start_worker(&db, "early", "{}").await.contains(counts));
     db.run("SELECT pg_sleep(7200)").await;
     assert!(start_worker(&db, "renamed", "{}").await.contains(counts));
     assert_eq!(start_worker(&db, "renamed", "{}").await, "", "a restart");

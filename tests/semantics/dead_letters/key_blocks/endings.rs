@@ -85,8 +85,7 @@ async fn an_ack_without_a_lease_passes_neither_the_block_nor_the_waiting_events(
 #[tokio::test]
 async fn a_seek_or_a_drop_frees_the_key_and_loses_no_replay() {
     let db = Db::new().await;
-    let to_c =
-        "SELECT queen.seek('q', 'g', to_timestamp => created_at) FROM queen.messages('q') WHERE transaction_id = 'c'";
+    let to_c = "SELECT queen.seek('q', 'g', to_timestamp => created_at, allow_skip => true) FROM queen.messages('q') WHERE transaction_id = 'c'";
     let parallel = r#"SELECT queen.configure_group('q', 'g', '{"parallel": "all"}')"#;
     let states = [
         String::new(),

@@ -19,8 +19,8 @@ fn assert_warns(db: &Db, sql: &str, text: &str) {
 
 #[track_caller]
 fn assert_seek_warns(db: &Db, target: &str, text: &str) {
-    for function in ["seek", "seek_preview"] {
-        assert_warns(db, &format!("SELECT queen.{function}('q', 'g', {target})"), text);
+    for (function, more) in [("seek", ", allow_skip => true"), ("seek_preview", "")] {
+        assert_warns(db, &format!("SELECT queen.{function}('q', 'g', {target}{more})"), text);
     }
 }
 
@@ -288,6 +288,12 @@ async fn a_dead_letter_without_followers_counts_as_unhandled() {
         fail_next(&db, "g").await;
         pass_days(&db, 1).await;
         assert_seek_warns(&db, "to_timestamp => now()", of_seek);
+        let said = db.notices("BEGIN; SELECT queen.seek('q', 'g', to_timestamp => now()); ROLLBACK");
+        assert_eq!(
+            said.contains("would go on without the dead letters of 1 blocked key(s)"),
+            blocks == "true",
+            "{said}"
+        );
         assert_seek_warns(&db, "to_timestamp => '-infinity'", "gets 1 message(s) again that have open dead letters");
         assert_warns(&db, erase, "loses 1 message(s)");
         db.run(&discard("test")).await;

@@ -72,7 +72,7 @@ async fn both_counts_are_right_after_any_history() {
                 11..13 => COMPLETE_NEXT.to_owned(),
                 13 => RELEASE_NEXT.to_owned(),
                 14 => REWIND.to_owned(),
-                15 => format!("SELECT queen.seek('q', 'g', {earlier})"),
+                15 => format!("SELECT queen.seek('q', 'g', {earlier}, allow_skip => true)"),
                 16 if step > 7 => {
                     r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": false, "parallel": "all"}')"#
                         .to_owned()
@@ -83,7 +83,14 @@ async fn both_counts_are_right_after_any_history() {
             history.push(change);
             let preview = db.rows(&format!("SELECT again, skipped FROM queen.seek_preview('q', 'g', {target})")).await;
             let without = delivered_after(&db, "SELECT").await;
-            let with = delivered_after(&db, &format!("SELECT queen.seek('q', 'g', {target})")).await;
+            let with =
+                delivered_after(&db, &format!("SELECT queen.seek('q', 'g', {target}, allow_skip => true)")).await;
+            let refusal = db.try_rows(&format!("BEGIN; SELECT queen.seek('q', 'g', {target})")).await.err();
+            db.run("ROLLBACK").await;
+            let frees_key =
+                db.notices(&format!("SELECT queen.seek_preview('q', 'g', {target})")).contains("blocked key");
+            let must_refuse = !target.starts_with("to_end") && (frees_key || !without.is_subset(&with));
+            assert_eq!(refusal.is_some(), must_refuse, "seed {seed}, {target}: {refusal:?} after {history:#?}");
             let counted = format!("{}|{}", with.difference(&without).count(), without.difference(&with).count());
             assert_eq!(preview, counted, "seed {seed}, {target}: {without:?} becomes {with:?} after {history:#?}");
         }
@@ -100,8 +107,8 @@ async fn a_rewind_warns_of_the_open_dead_letters_of_what_it_repeats() {
     db.run(GIVE_UP).await;
     assert_eq!(fail_next(&db, "other").await, "a");
     let check = |hours: i32, open: usize| {
-        for function in ["seek_preview", "seek"] {
-            let call = format!("queen.{function}('q', 'g', to_timestamp => now() - interval '{hours} hours')");
+        for (function, more) in [("seek_preview", ""), ("seek", ", allow_skip => true")] {
+            let call = format!("queen.{function}('q', 'g', to_timestamp => now() - interval '{hours} hours'{more})");
             let said = db.notices(&format!("BEGIN; SELECT {call}; ROLLBACK"));
             let warning = format!("gets {open} message(s) again that have open dead letters");
             assert!(if open == 0 { said.is_empty() } else { said.contains(&warning) }, "{call}: {said}");

@@ -24,7 +24,7 @@ async fn a_rebuild_gets_the_last_decision_for_each_event_even_before_its_source(
     }
     assert_eq!([rebuild(&db, "r").await, drain(&db, "r").await], ["[]", "A2 C d"]);
     assert_eq!([drain(&db, "g").await, drain(&db, "plain").await], ["C d", "a b c d"]);
-    db.run("SELECT queen.drop_consumer_group('g'), queen.drop_consumer_group('r')").await;
+    db.run("SELECT queen.drop_consumer_group('g', force => true), queen.drop_consumer_group('r', force => true)").await;
     for group in ["r", "later"] {
         assert_eq!(
             [rebuild(&db, group).await, rebuild(&db, group).await, drain(&db, group).await],
@@ -92,7 +92,7 @@ async fn a_rebuild_has_no_decision_of_a_dropped_group_with_its_name() {
         db.run(&closing.replace("'g'", "'r'")).await;
     }
     assert_eq!(drain(&db, "r").await, "Y c");
-    db.run("SELECT queen.drop_consumer_group('r')").await;
+    db.run("SELECT queen.drop_consumer_group('r', force => true)").await;
     assert_eq!([rebuild(&db, "r").await, drain(&db, "r").await], ["[]", "A b c"]);
     assert_eq!(db.rows("SELECT pending FROM queen.consumer_groups WHERE consumer_group = 'r'").await, "0");
 }

@@ -64,7 +64,7 @@ async fn a_replay_has_its_own_lease_retries_and_result() {
     let result = format!("SELECT outcome, result FROM queen.job_result('q', '{id}', 'g')");
     let time_of_b = "(SELECT created_at FROM queen.messages('q') WHERE transaction_id = 'b')";
     for (target, expected) in [("'infinity'", ""), (time_of_b, "b c")] {
-        db.run(&format!("SELECT queen.seek('q', 'g', to_timestamp => {target})")).await;
+        db.run(&format!("SELECT queen.seek('q', 'g', to_timestamp => {target}, allow_skip => true)")).await;
         assert_eq!([db.rows(&result).await, drain(&db, "g").await], ["completed|42", expected]);
     }
 }

@@ -65,7 +65,4 @@ class EventWorker(Worker):
         return self.jobs.get(name) or self.jobs.get(ALL_TYPES)
 
     def settings_for(self, queue: str) -> dict[str, object]:
-        settings = {**self.declaration, "attempts": self.attempts}
-        if "rebuildOf" in settings:
-            settings["refuseGap"] = True
-        return settings
+        return {**self.declaration, "attempts": self.attempts, "refuseGap": True}

@@ -26,7 +26,16 @@ from .signals import obey_sigterm_as_init
 EXIT_TIME = 5.0
 """How long `python -m queen_jobs` waits at its end for threads that jobs have started, in seconds."""
 
-SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_empty", "health_file", "dead_suffix")
+SHARED_OPTIONS = (
+    "group",
+    "start",
+    "ordered",
+    "unknown_jobs_wait",
+    "timeout",
+    "until_empty",
+    "health_file",
+    "dead_suffix",
+)
 """The arguments of `Worker` that `add_shared_options` describes."""
 
 GRACE_HELP = "wait so long for running jobs at a stop (default: 25)"
@@ -214,6 +223,7 @@ def add_shared_options(parser: argparse.ArgumentParser) -> None:
     add("--processes", type=int, metavar="N", help="run so many jobs at once, each in a process that a timeout can end")
     add("--max-memory", type=int, metavar="MB", help="replace a process that has more megabytes than this after a job")
     add("--group", metavar="NAME", help="work for this consumer group")
+    add("--start", choices=["oldest", "now"], help="let a new group run all stored jobs (oldest), or skip them (now)")
     add("--ordered", action="store_true", help="run the jobs of a key one after the other")
     wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code (default: 900)"
     add("--unknown-jobs-wait", type=_seconds, metavar="SECONDS", help=wait)

@@ -10,7 +10,7 @@ from ..worker import Worker
 from .probe import HealthFile, are_ready
 from .signals import run_until_signal
 
-JOB_OPTIONS = ("group", "ordered", "dead_suffix", "keep_finished")
+JOB_OPTIONS = ("group", "start", "ordered", "dead_suffix", "keep_finished")
 """The options of the commands that do not apply to subscribers."""
 
 

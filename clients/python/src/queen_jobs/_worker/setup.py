@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -133,6 +134,7 @@ async def declare_queues(
     statement, role = (DECLARE_EVENTS, "queen_consumer") if worker.reads_events else (DECLARE, "queen_admin")
     try:
         await _check_extension(connection)
+        await _check_new_group(connection, worker)
         for queue in worker.queues:
             settings = json.dumps(worker.settings_for(queue))
             arguments = {"queue": queue, "group": worker.group, "settings": settings}
@@ -166,6 +168,16 @@ async def declare_queues(
     finally:
         await connection.close()
     worker.ordered_queues = ordered
+
+
+async def _check_new_group(connection: WorkerConnection, worker: WorkerSettings) -> None:
+    """If a later queue refuses the group, fail before the first one has it. Retention would wait for it there."""
+    for queue in worker.queues[1:]:
+        settings = worker.settings_for(queue)
+        if "start" not in settings:
+            arguments = {"queue": queue, "group": worker.group, "settings": json.dumps(settings)}
+            with suppress(errors.InsufficientPrivilege):
+                await _set_up(queue, partial(connection.fetch, JOB_SETUP, arguments))
 
 
 async def _check_extension(connection: WorkerConnection) -> None:

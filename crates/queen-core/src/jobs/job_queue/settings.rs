@@ -1,9 +1,11 @@
 //! Reads what a worker says about itself.
 
 use crate::error::{Error, ErrorKind};
+use crate::events::StartAt;
 use crate::input::number;
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use crate::options::{Mode, QueueOptions};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The argument `settings` of `queen.declare_jobs`, whose header describes the fields.
@@ -17,6 +19,10 @@ pub struct Settings {
     pub(super) copies: bool,
     pub(super) keep_seconds: i32,
     pub(super) set_keep_seconds: Option<i32>,
+    /// Where a new group starts. `None` starts like `Oldest`, but nobody has confirmed that.
+    pub start: Option<StartAt>,
+    /// Whether a new group without `start` fails, instead of warning, if it would repeat finished jobs.
+    pub refuse_gap: bool,
 }
 
 impl Settings {
@@ -32,6 +38,8 @@ impl Settings {
             copies: true,
             keep_seconds: 0,
             set_keep_seconds: None,
+            start: None,
+            refuse_gap: false,
         };
         for (name, value) in given.iter().filter(|(_, value)| !value.is_null()) {
             match name.as_str() {
@@ -44,10 +52,15 @@ impl Settings {
                 "copies" => settings.copies = flag(name, value)?,
                 "keepSeconds" => settings.keep_seconds = at_least(0, name, value)?,
                 "setKeepSeconds" => settings.set_keep_seconds = Some(at_least(0, name, value)?),
+                "start" => {
+                    let start = StartAt::deserialize(value).map_err(|_| invalid(name, value, "oldest or now"))?;
+                    settings.start = Some(start);
+                }
+                "refuseGap" => settings.refuse_gap = flag(name, value)?,
                 _ => {
                     let message = format!(
-                        "unknown setting {:?}; the settings are attempts, ordered, deadLetterTo, copies, keepSeconds and \
-                         setKeepSeconds",
+                        "unknown setting {:?}; the settings are attempts, ordered, deadLetterTo, copies, keepSeconds, \
+                         setKeepSeconds, start and refuseGap",
                         cut(name, MAX_SHOWN_CHARS)
                     );
                     return Err(Error::new(ErrorKind::UnknownOption, message));
