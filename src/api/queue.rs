@@ -15,9 +15,10 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::housekeeping::erasure::Scope;
+use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_queue::Settings;
-use queen_core::options::{Interface, Mode, QueueOptions, option_numbers};
+use queen_core::options::{Interface, Mode, Parallel, QueueOptions, option_numbers};
 use queen_core::{limits, names};
 use std::borrow::Cow;
 
@@ -32,7 +33,11 @@ arguments! {
 pub fn configure(call: &Call, args: ConfigureArguments<'_>) -> Result<Datum> {
     let changes = args.options.map_or("{}", |options| options.0);
     let options = apply(args.queue, changes, args.mode, Interface::Sql)?;
-    name_idle_options(&options, changes);
+    // The groups of workers have a value of their own, for which the queue's limits apply.
+    let queue = queue::find(&Tables::default(), settings::tenant()?, args.queue)?;
+    let parallel =
+        if queue.is_some_and(|queue| queue.setup.has_parallel_workers()) { Parallel::All } else { options.parallel };
+    name_idle_options(&QueueOptions { parallel, ..options.clone() }, changes);
     Ok(call.value(Value::Jsonb(&options.to_json())))
 }
 

@@ -759,7 +759,7 @@ async fn replacing_the_options_without_the_role_admin_chooses_only_the_named_one
     let body = json!({"queue": "q", "mode": "replace", "options": {"leaseTime": 9}});
     request_as(&http, GRACE, Method::POST, "/api/v1/configure", body).await.expect(200);
     sql.batch_execute(r#"SELECT queen.declare_jobs('q', 'g', '{"attempts": 30}')"#).await.unwrap();
-    let expected = json!({"leaseTime": 9, "retryLimit": 12, "parallel": "all", "maxDeliveries": 37});
+    let expected = json!({"leaseTime": 9, "retryLimit": 12, "deadlines": true, "maxDeliveries": 37});
     let row =
         sql.query_one(&format!("SELECT options @> '{expected}', options::text FROM queen.queues"), &[]).await.unwrap();
     assert!(row.get::<_, bool>(0), "{}", row.get::<_, &str>(1));

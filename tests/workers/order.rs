@@ -101,7 +101,8 @@ pub async fn a_failed_job_is_retried_after_its_queue_was_dropped_under_the_worke
     push_slow_failure(&scene, "dropped").await;
     scene.event("done", "dropped.1").await;
     scene.settled().await;
-    assert_eq!([scene.option("parallel").await, scene.option("maxDeliveries").await], ["all", &limit]);
+    let parallel = format!("SELECT options ->> 'parallel' FROM queen.consumer_groups WHERE queue = '{QUEUE}'");
+    assert_eq!([scene.session.one(&parallel).await, scene.option("maxDeliveries").await], ["all", &limit]);
 
     let ordered = r#"{"parallel": "none", "maxDeliveries": 9}"#;
     scene.session.run(&format!("SELECT queen.drop_queue('{QUEUE}'), queen.configure('{QUEUE}', '{ordered}')")).await;

@@ -154,7 +154,7 @@ pub async fn a_worker_takes_only_the_queues_that_it_may_not_declare_as_they_are(
         logged_grant(&worker, "declare", refused).await;
         assert!(file.exists());
         assert_eq!(scene.option("rateLimit").await, rate);
-        let declared = "SELECT string_agg(queue, ' ') FROM queen.queues WHERE options ->> 'parallel' = 'all'";
+        let declared = "SELECT string_agg(queue, ' ') FROM queen.consumer_groups WHERE options ->> 'parallel' = 'all'";
         assert_eq!(scene.session.one(declared).await, if refused == QUEUE { "passwords" } else { QUEUE });
         worker.stop().await;
         assert_eq!(worker.warnings().len(), 1, "{}", worker.log());

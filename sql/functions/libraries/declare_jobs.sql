@@ -1,8 +1,8 @@
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
--- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
---   chosen with queen.configure. Under a chosen parallel, the worker keeps the order.
--- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
+-- - The first worker turns deadlines on. Unless that one is ordered, each worker sets parallel to all for its own group, so
+--   other groups keep their order. No default overwrites what somebody has chosen with queen.configure.
+-- - An ordered worker gives its group an order of its own, unless that has read in parallel before.
 -- - Every worker raises maxDeliveries to seven more than its attempts. A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other

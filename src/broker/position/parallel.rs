@@ -170,9 +170,9 @@ pub fn forbid_first_pops(tables: &Tables, queue: &Queue) -> bool {
     let reads_in_parallel = |group: &Subscription| {
         parallel_cursor::each_of_group(tables, group.gid).any(|pid| !group.returns_to_order() || is_parallel(pid))
     };
-    !subscription::of_queue(tables, queue.qid)
-        .iter()
-        .any(|group| !group.has_own("parallel") && reads_in_parallel(group))
+    let follows_queue =
+        |group: &Subscription| !group.has_own("parallel") || group.has_options_with(|own| own.is_parallel_by_worker());
+    !subscription::of_queue(tables, queue.qid).iter().any(|group| follows_queue(group) && reads_in_parallel(group))
 }
 
 /// Takes the lock of [`forbid_first_pops`].

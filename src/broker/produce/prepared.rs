@@ -24,7 +24,7 @@ pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[us
     let name = &pushes[of_partition[0]].partition;
     // A program that schedules nothing has no reason to run timers itself.
     (worker_times::serves_this_database() && settings::background_worker() && settings::fire_timers())
-        && queue.options.parallel.includes(name)
+        && (queue.options.parallel.includes(name) || queue.setup.has_parallel_workers())
         && subscription::of_queue(&Tables::default(), queue.qid)
             .iter()
             .all(|group| group.options(queue).parallel.includes(name))

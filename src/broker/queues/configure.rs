@@ -15,7 +15,7 @@ use crate::tables::groups::subscription;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::Setup;
-use queen_core::options::{Interface, Mode, QueueOptions};
+use queen_core::options::{Interface, Mode, Parallel, QueueOptions};
 
 /// Changes options of a queue, given as a JSON object, and creates the queue if it does not exist. Returns all options
 /// of the queue. The default options depend on `interface` (SQL or the HTTP API).
@@ -57,7 +57,12 @@ pub fn configure(
             error(ErrorKind::ApprovalRequired, message).with_hint("Replay them, or discard them with a second person.")
         );
     }
-    if options.parallel < queue.options.parallel && !position::parallel::forbid_first_pops(tables, &queue) {
+    let setup = setup.after_configure(changes, mode, &queue.options, &options);
+    let ends_parallel_workers =
+        queue.setup.has_parallel_workers() && !setup.has_parallel_workers() && options.parallel != Parallel::All;
+    if (options.parallel < queue.options.parallel || ends_parallel_workers)
+        && !position::parallel::forbid_first_pops(tables, &queue)
+    {
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
         return Err(error(ErrorKind::InvalidOption, message).with_hint(
@@ -65,7 +70,6 @@ pub fn configure(
              for a retry. The groups keep their positions.",
         ));
     }
-    let setup = setup.after_configure(changes, mode, &queue.options, &options);
     setup.leave_room_for_retries(&mut options);
     setup.leave_room_for_deduplication(&mut options);
     setup.restore_rate_period(&mut options);

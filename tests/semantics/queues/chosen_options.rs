@@ -95,8 +95,9 @@ async fn the_flags_in_the_rows_of_releases_count_as_choices() {
         db.create_old_queue("q", json!({"jobSetup": {"setUpAs": null, flag: true}})).await;
         db.configure("q", r#"{"owner": "ada"}"#).await;
         notes(&db, r#"{"keepSeconds": 60}"#).await;
-        let names = "parallel maxDeliveries deadlines deadLetterTo completedRetentionSeconds";
-        assert_eq!(db.options("q", names).await, expected, "{flag}");
+        let parallel = db.rows("SELECT queen.configure_group('q', 'g') ->> 'parallel'").await;
+        let others = db.options("q", "maxDeliveries deadlines deadLetterTo completedRetentionSeconds").await;
+        assert_eq!(format!("{parallel}|{others}"), expected, "{flag}");
     }
 }
 

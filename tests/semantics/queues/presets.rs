@@ -70,9 +70,8 @@ async fn sql_creates_queues_with_the_recommended_preset() {
         ] {
             let queue = create_with(&db, label, call).await;
             assert_eq!(preset_of(&db, &queue).await, Preset::Recommended, "{choice}: {call}");
-            let parallel = if label == "declare_jobs" { "all" } else { "default" };
             let others = db.options(&queue, "namespace task leaseTime retryBackoff parallel").await;
-            assert_eq!(others, format!("shop|{label}|300|exponential|{parallel}"), "{choice}: {call}");
+            assert_eq!(others, format!("shop|{label}|300|exponential|default"), "{choice}: {call}");
         }
     }
 }

@@ -79,7 +79,7 @@ async fn a_queue_whose_limit_of_deliveries_has_kept_workers_from_setting_it_up_s
         for change in ["", "", r#"SELECT queen.configure('q', '{"owner": "ada"}')"#] {
             db.run(change).await;
             db.run(r#"SELECT queen.declare_jobs('q', 'g', '{"keepSeconds": 60}')"#).await;
-            let expected = if is_set_up { "all|50|true|.dead|60" } else { "default|50|false||0" };
+            let expected = if is_set_up { "default|50|true|.dead|60" } else { "default|50|false||0" };
             let names = "parallel maxDeliveries deadlines deadLetterTo completedRetentionSeconds";
             assert_eq!(db.options("q", names).await, expected, "{setup:?}; {change}");
         }
@@ -94,7 +94,8 @@ async fn such_a_queue_is_set_up_once_its_limit_is_reset() {
     db.create_old_queue("q", json!({"maxDeliveries": 50})).await;
     db.configure("q", r#"{"maxDeliveries": null}"#).await;
     db.run("SELECT queen.declare_jobs('q', 'g')").await;
-    assert_eq!(db.options("q", "parallel deadlines").await, "all|true");
+    assert_eq!(db.options("q", "deadlines").await, "true");
+    assert_eq!(db.rows("SELECT options ->> 'parallel' FROM queen.consumer_groups").await, "all");
 }
 
 #[tokio::test]

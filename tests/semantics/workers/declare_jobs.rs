@@ -22,9 +22,11 @@ async fn create_as_first_release(db: &Db) {
     db.create_old_queue("q", options).await;
 }
 
+/// Returns the value of `parallel` for the group `g` if that exists, and otherwise for the queue, and other options of the queue.
 async fn options(db: &Db) -> String {
     db.rows(
-        "SELECT o ->> 'parallel', o -> 'maxDeliveries', o ->> 'deadLetterTo', o -> 'deadlines',
+        "SELECT coalesce((SELECT options FROM queen.consumer_groups WHERE consumer_group = 'g'), o) ->> 'parallel',
+                o -> 'maxDeliveries', o ->> 'deadLetterTo', o -> 'deadlines',
                 CASE WHEN o @> '{\"retentionEnabled\": true}' THEN o -> 'completedRetentionSeconds' END
            FROM (SELECT options FROM queen.queues WHERE queue = 'q') q(o)",
     )
@@ -210,4 +212,31 @@ async fn retention_keeps_jobs_for_a_group_that_is_only_declared() {
         db.run("SELECT queen.maintain()").await;
         assert_eq!(db.stored_ids("q").await, stored, "after {group}");
     }
+}
+
+/// Returns how many of the key's two messages two consumers of a group get.
+async fn concurrent_pops(db: &Db, group: &str) -> usize {
+    let pop = format!("'q', '{group}', partition => 'tea', batch => 1, subscription_mode => 'all'");
+    [db.pop(&pop).await, db.pop(&pop).await].iter().filter(|batch| !batch.ids.is_empty()).count()
+}
+
+#[tokio::test]
+async fn a_worker_ends_the_order_only_for_its_own_group() {
+    let db = Db::new().await;
+    declare(&db, "mail", json!({})).await;
+    db.push_to("q", "tea", "a b").await;
+    assert_eq!([concurrent_pops(&db, "mail").await, concurrent_pops(&db, "ledger").await], [2, 1]);
+    assert_eq!(declare(&db, "texts", json!({})).await.0, "parallel");
+    assert_eq!(concurrent_pops(&db, "texts").await, 2);
+    assert_eq!(db.notices(r#"SELECT queen.configure('q', '{"partitionConcurrency": 2}')"#), "");
+    assert_eq!(db.sqlstate(r#"SELECT queen.configure('q', '{"parallel": "default"}')"#).await, "QN006");
+}
+
+#[tokio::test]
+async fn a_queue_that_a_released_worker_has_made_parallel_stays_so() {
+    let db = Db::new().await;
+    create_as_first_release(&db).await;
+    declare(&db, "mail", json!({})).await;
+    db.push_to("q", "tea", "a b").await;
+    assert_eq!([concurrent_pops(&db, "mail").await, concurrent_pops(&db, "ledger").await], [2, 2]);
 }

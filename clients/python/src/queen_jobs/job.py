@@ -128,7 +128,8 @@ class Job(Generic[P, R]):
         """Return the same job with options for `enqueue`. Earlier options stay, unless you pass `None` for them.
 
         - `after`, `at`: run the job after this `timedelta` or number of seconds, or at this time.
-        - `key`: put the job into the partition with this name, for example that of a customer.
+        - `key`: put the job into the partition with this name, for example that of a customer. Its jobs keep their
+          order only for a worker with `ordered=True`.
         - `priority`: `"urgent"` jobs start before all others of the queue, and `"low"` ones when no other can. Only
           `"normal"` jobs can have a `key`. `unique` and `transaction_id` hold within a priority.
         - `unique_per_job`: store no job while one of this type with the same text and `key` waits or runs, and return

@@ -21,7 +21,7 @@ export interface EnqueueOptions {
   delay?: Duration | undefined;
   /** Run the job at this time. */
   at?: Date | undefined;
-  /** The partition, for example that of a customer. An ordered worker runs its jobs one after the other. */
+  /** The partition, for example that of a customer. Only an `ordered` worker runs its jobs one after the other. */
   key?: Key | undefined;
   /** Urgent jobs start before all others, and low ones only if no other can. Not with `key`. */
   priority?: Priority | undefined;

@@ -17,6 +17,9 @@ pub struct GroupOptions {
     /// Whether the group gets an order of its own when an administrator makes the queue parallel.
     #[serde(rename = "hasOrderedWorker", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_ordered_worker: bool,
+    /// Whether a worker has made the group parallel. That yields to an administrator's `parallel` for the queue.
+    #[serde(rename = "isUnorderedByWorker", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unordered_by_worker: bool,
     /// The limit of deliveries that its workers need. It applies again when an administrator resets the queue's limit.
     #[serde(rename = "neededDeliveries", skip_serializing_if = "Option::is_none")]
     pub(crate) needed_deliveries: Option<i64>,
@@ -88,6 +91,20 @@ impl GroupOptions {
         self.chosen.contains_key(name)
     }
 
+    /// Returns whether the group's own `parallel` is a worker's `all`, which a choice for the queue ends.
+    pub fn is_parallel_by_worker(&self) -> bool {
+        self.is_unordered_by_worker
+            && self.declared("parallel").is_some()
+            && !self.is_chosen("parallel")
+            && !self.is_of_subscriber()
+    }
+
+    /// Gives the group the order that an ordered worker needs.
+    pub(crate) fn declare_order(&mut self) {
+        self.is_unordered_by_worker = false;
+        self.declare("parallel", Parallel::Default);
+    }
+
     /// Every subscriber declares a rate for its group, if only 0. A worker of jobs never does.
     pub fn is_of_subscriber(&self) -> bool {
         self.declared.contains_key("rateLimit")
@@ -113,9 +130,17 @@ impl GroupOptions {
         self.frees_keys &= self.block_on_dead_letter == Some(false);
     }
 
+    /// Returns whether an administrator or a subscriber has said that a key continues after a dead letter.
+    pub fn turns_blocking_off(&self) -> bool {
+        self.stated_blocking() == Some(false)
+    }
+
+    fn stated_blocking(&self) -> Option<bool> {
+        self.chosen.get(BLOCKING).or(self.declared.get(BLOCKING)).and_then(Value::as_bool)
+    }
+
     fn update_blocking(&mut self) {
-        let value = self.chosen.get(BLOCKING).or(self.declared.get(BLOCKING)).and_then(Value::as_bool);
-        self.block_on_dead_letter = value.or(self.block_on_dead_letter.and(Some(false)));
+        self.block_on_dead_letter = self.stated_blocking().or(self.block_on_dead_letter.and(Some(false)));
     }
 
     /// Returns a warning if the group has `blockOnDeadLetter`, but other options let a key go on after a final failure.

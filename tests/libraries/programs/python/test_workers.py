@@ -58,7 +58,7 @@ async def test_an_exception_decides_what_becomes_of_a_job():
     broken = "SELECT job, traceback ~ 'KeyError' FROM queen.dlq('outcomes') WHERE error_code = 'retries_exhausted'"
     assert rows(broken) == [("act", True)]
     assert column("SELECT count(*) FROM queen.messages('outcomes.dead')") == [5]
-    assert options("outcomes", "completedRetentionSeconds", "maxDeliveries", "parallel") == [WEEK, 20, "all"]
+    assert options("outcomes", "completedRetentionSeconds", "maxDeliveries") == [WEEK, 20]
 
 
 async def test_an_async_function_has_a_time_limit():

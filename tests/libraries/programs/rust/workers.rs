@@ -59,10 +59,7 @@ async fn the_result_of_a_handler_decides_what_becomes_of_its_job(db: &Db) {
     assert_eq!(db.dead_letters("outcomes").await, codes);
     assert!(dead.entries().iter().any(|entry| entry.starts_with("task ") && entry.contains("no such mailbox")));
     assert_eq!(db.column("SELECT count(*)::text FROM queen.messages('outcomes.dead')").await, ["5"]);
-    assert_eq!(
-        db.options("outcomes", "completedRetentionSeconds maxDeliveries parallel").await,
-        ["604800", "20", "all"]
-    );
+    assert_eq!(db.options("outcomes", "completedRetentionSeconds maxDeliveries").await, ["604800", "20"]);
 }
 
 async fn an_attempt_has_a_time_limit(db: &Db) {

@@ -41,8 +41,8 @@ test("what a function throws decides what becomes of its job", async () => {
   assert.deepEqual(await deadLetters("outcomes"), codes);
   assert.ok(errors.get(ids[2] ?? "") instanceof RangeError);
   assert.match(lines.join(), /no such mailbox/);
-  const names = ["completedRetentionSeconds", "deadLetterTo", "maxDeliveries", "parallel"];
-  assert.deepEqual(await options("outcomes", ...names), [604_800, "", 20, "all"]);
+  const names = ["completedRetentionSeconds", "deadLetterTo", "maxDeliveries"];
+  assert.deepEqual(await options("outcomes", ...names), [604_800, "", 20]);
 });
 
 test("an attempt has a time limit", async () => {

@@ -97,11 +97,13 @@ impl JobQueue<'_> {
             if self.setup.awaits_worker() {
                 self.set_up(settings);
             }
+            self.group.is_unordered_by_worker |= self.lacks_parallel_of_workers();
+            self.setup.apply_parallel_of_worker(&mut self.group);
             notes.extend(self.raise_limit(settings.attempts));
         }
         let is_parallel = |queue: &Self| queue.group.over(&queue.options).parallel == Parallel::All;
         if settings.ordered && is_parallel(self) && least_parallel() != Parallel::All {
-            self.group.declare("parallel", Parallel::Default);
+            self.group.declare_order();
         }
         match (settings.ordered, is_parallel(self)) {
             (true, true) => notes.push(self.way_to_order()),
@@ -124,6 +126,15 @@ impl JobQueue<'_> {
         let list: Vec<_> = changed.map(|name| format!("{name} from {} to {}", old[name], new[name])).collect();
         (!list.is_empty())
             .then(|| format!("the worker has changed options of the queue `{}`: {}", self.name, list.join(", ")))
+    }
+
+    /// Workers up to 0.8.0 have made the whole queue parallel, and their groups need no value of their own.
+    fn lacks_parallel_of_workers(&self) -> bool {
+        let is_by_older_worker = self.options.parallel == Parallel::All && !self.setup.is_chosen("parallel");
+        self.setup.set_up_as == Some(SetUpAs::Parallel)
+            && !is_by_older_worker
+            && !self.setup.has_declared("parallel")
+            && self.group.declared("parallel").is_none()
     }
 
     fn neighbour_with_order_of_queue(&self) -> Option<&str> {
@@ -169,9 +180,6 @@ impl JobQueue<'_> {
     fn set_up(&mut self, settings: &Settings) {
         let Self { options, setup, .. } = self;
         setup.set_up_as = Some(if settings.ordered { SetUpAs::Ordered } else { SetUpAs::Parallel });
-        if !settings.ordered {
-            setup.declare(options, "parallel", Parallel::All);
-        }
         setup.declare(options, "deadlines", true);
         // The row of an older release can have a target without saying who has set it.
         if settings.copies && (options.dead_letter_to.is_empty() || setup.is_chosen("deadLetterTo")) {

@@ -59,6 +59,22 @@ impl Setup {
         matches!(self.set_up_as, Some(SetUpAs::Parallel | SetUpAs::Ordered))
     }
 
+    /// Returns whether the groups of unordered workers read all partitions in parallel, whatever the queue's default is.
+    pub fn has_parallel_workers(&self) -> bool {
+        self.set_up_as == Some(SetUpAs::Parallel) && !self.is_chosen("parallel")
+    }
+
+    /// Makes only the worker's own group parallel, so that the keys keep their order for other groups.
+    pub(super) fn apply_parallel_of_worker(&self, group: &mut GroupOptions) {
+        if group.is_unordered_by_worker && !group.is_of_subscriber() {
+            group.declare("parallel", self.has_parallel_workers().then_some(Parallel::All));
+        }
+    }
+
+    pub(super) fn has_declared(&self, name: &str) -> bool {
+        self.declared.contains_key(name)
+    }
+
     pub(super) fn is_chosen(&self, name: &str) -> bool {
         // A worker's period would change what a chosen limit means.
         self.chosen.contains(name) || (name == RATE_PERIOD && self.chosen.contains("rateLimit"))
@@ -161,12 +177,14 @@ impl Setup {
         before: &QueueOptions,
         after: &QueueOptions,
     ) -> GroupOptions {
+        let was_ordered = group.over(before).parallel != Parallel::All;
+        self.apply_parallel_of_worker(&mut group);
         if let Some(limit) = group.needed_deliveries {
             self.protect_with_limit(&mut group, after, limit);
         }
-        let ends_order = before.parallel != Parallel::All && after.parallel == Parallel::All;
-        if ends_order && group.has_ordered_worker && !group.has("parallel") {
-            group.declare("parallel", Parallel::Default);
+        let ends_order = was_ordered && group.over(after).parallel == Parallel::All;
+        if ends_order && group.has_ordered_worker {
+            group.declare_order();
         }
         group
     }
