@@ -26,7 +26,7 @@ pub async fn all(week: &Week) -> Result<()> {
 /// discarded at least a minute ago.
 async fn decide_about_dead_letters(week: &Week) -> Result<()> {
     let mut session = Session::open(week).await?;
-    let replay = "SELECT queen.dlq_run((queen.dlq_plan('the mail server was down', 'it is up again', \
+    let replay = "SELECT queen.dlq_run((queen.dlq_plan('the mail server was down', 'it is up again', if_overtaken => 'replay', \
                          filter => '{\"queue\": \"mails\"}', rate => 50, canary => 1, auto_widen => true) ->> 'planId')::uuid) \
                    WHERE queen.dlq_count('mails') > 0";
     let discard = "SELECT queen.dlq_discard(cause => 'obsolete', note => 'the customer has left', \

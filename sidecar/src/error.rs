@@ -133,10 +133,17 @@ impl CallError {
     }
 }
 
+const OVERTAKEN_HINT: &str = "Plan with \"ifOvertaken\": \"skip\" to leave them pending. If they may overwrite newer data, \
+                              plan or repair with \"ifOvertaken\": \"replay\".";
+
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let mut problem = Problem::new(error.status(), error.to_string());
         match error {
+            _ if error.kind() == Some(ErrorKind::Overtaken) => {
+                problem.body["hint"] = OVERTAKEN_HINT.into();
+                problem.with_code(ErrorKind::Overtaken.verdict())
+            }
             CallError::NoMemory => problem.with_code(NO_MEMORY),
             CallError::TooLarge { .. } => problem.with_code("too_large"),
             CallError::Denied { hint, .. } => {

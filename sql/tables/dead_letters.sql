@@ -240,7 +240,8 @@ CREATE TABLE queen.replay_plan (
     -- These are NULL in the plans of 0.1.0.
     sources       jsonb,                   -- where the dead letters are from: [{"queue", "consumerGroup", "replayTo" if it is group}]
     repair_payload bytea,                  -- the payload that has repair_hash, until the plan ends
-    repair_is_encrypted boolean
+    repair_is_encrypted boolean,
+    if_overtaken  text                     -- refuse | skip | replay; NULL in the plans up to 0.8.0, which replay
 ) USING heap WITH (fillfactor = 50);
 CREATE INDEX replay_plan_tenant_idx ON queen.replay_plan (tenant, planned_at);
 CREATE INDEX replay_plan_live_idx ON queen.replay_plan (expires_at)

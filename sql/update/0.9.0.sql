@@ -7,3 +7,4 @@ IF (EXISTS (SELECT FROM queen.queue) OR EXISTS (SELECT FROM queen.timer))
 END IF;
 
 ALTER TABLE queen.delivery ADD comes_alone boolean;
+ALTER TABLE queen.replay_plan ADD if_overtaken text;

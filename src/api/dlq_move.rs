@@ -1,8 +1,9 @@
 //! SQL functions that push a dead letter to a queue again, unchanged (move) or with a corrected payload (repair).
 
+use crate::broker::dead_letters::moves;
+use crate::broker::dead_letters::order::{self, Scope};
 use crate::broker::dead_letters::repair::{check_payload, repair};
 use crate::broker::dead_letters::replay::Destination;
-use crate::broker::dead_letters::{moves, order};
 use crate::broker::rights::{caller, operate};
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
@@ -11,10 +12,11 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::dead_letters::dead_letter;
+use crate::tables::dead_letters::{dead_letter, dead_letter_place};
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
+use queen_core::replay::overtaken::IfOvertaken;
 use queen_core::types::DeadLetterId;
 use queen_core::{input, limits, names};
 use serde_json::json;
@@ -81,6 +83,7 @@ arguments! {
         queue: &'a str,
         consumer_group: Option<&'a str>,
         filter: Option<Jsonb<'a>>,
+        if_overtaken: Option<&'a str>,
     }
 }
 
@@ -95,19 +98,23 @@ pub fn dlq_move_all(call: &Call, args: DlqMoveAllArguments<'_>) -> Result<Datum>
     if let Some(group) = args.consumer_group {
         filter["consumerGroup"] = group.into();
     }
-    Ok(call.value(Value::Jsonb(&json!(moves::move_all(settings::tenant()?, &filter)?).to_string())))
+    let counts = moves::move_all(settings::tenant()?, &filter, IfOvertaken::parse(args.if_overtaken)?)?;
+    Ok(call.value(Value::Jsonb(&json!(counts).to_string())))
 }
 
 arguments! {
     pub struct OvertakenArguments {
         ids: Vec<DeadLetterId>,
+        in_all_partitions: bool,
     }
 }
 
-pub fn dlq_overtaken(call: &Call, args: OvertakenArguments) -> Result<Datum> {
-    let overtaken = order::overtaken(settings::tenant()?, &args.ids)?;
+pub fn dlq_overtaken(call: &Call, (args, to): (OvertakenArguments, DestinationArguments<'_>)) -> Result<Datum> {
+    let to = Destination { queue: to.to_queue, partition: to.to_partition, group_queues: None };
+    let scope = if args.in_all_partitions { Scope::All } else { Scope::Keys };
+    let checked = order::check(settings::tenant()?, dead_letter_place::of(&args.ids), to, scope)?;
     let mut rows = call.rows();
-    for (id, later) in overtaken {
+    for (id, later) in checked.overtaken {
         rows.put(&[id.into(), Value::Int8(later)]);
     }
     rows.done()
@@ -118,17 +125,21 @@ arguments! {
         dlq_id: DeadLetterId,
         payload: Option<Json<'a>>,
         reason: &'a str,
+        to_queue: Option<&'a str>,
+        to_partition: Option<&'a str>,
+        if_overtaken: Option<&'a str>,
     }
 }
 
-pub fn dlq_repair(call: &Call, (args, to): (DlqRepairArguments<'_>, DestinationArguments<'_>)) -> Result<Datum> {
+pub fn dlq_repair(call: &Call, args: DlqRepairArguments<'_>) -> Result<Datum> {
     if args.reason.trim().is_empty() {
         return Err(error(ErrorKind::InvalidArgument, "reason must not be blank"));
     }
     limits::check_note("reason", args.reason)?;
     let Json(payload) = args.payload.ok_or_else(|| error(ErrorKind::InvalidPayload, "payload must not be NULL"))?;
     check_payload(payload)?;
-    let result = repair(args.dlq_id, payload, args.reason, to.check(args.dlq_id)?)?;
+    let to = DestinationArguments { to_queue: args.to_queue, to_partition: args.to_partition }.check(args.dlq_id)?;
+    let result = repair(args.dlq_id, payload, args.reason, to, IfOvertaken::parse_for_repair(args.if_overtaken)?)?;
     Ok(call.value(Value::Jsonb(&result.to_string())))
 }
 

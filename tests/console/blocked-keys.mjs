@@ -121,7 +121,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
             sql(`SELECT queen.dlq_cancel_plan('${plan}')`, "SELECT queen.drop_queue('billing')")
         },
 
-        async "blocked keys: each page tells the same, and a late repair warns"(browser) {
+        async "blocked keys: each page tells the same"(browser) {
             sql(CREATE, publish(42, "PlanChanged", "20.00"), publish(42, "Viewed"), publish(42, "PlanChanged", 3000), ...work("ledger"), ...work("webhooks"))
             const ada = await person(browser, PLANNER_TOKEN)
             const letter = group => sql(`SELECT id FROM queen.dlq('billing', '${group}')`)
@@ -132,7 +132,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
                 ["plan", "dead-letters?queue=billing&status=blocking&show=messages&plan=1", "1 dead letter blocks its key", "This frees 1 blocked key."],
                 ["messages", "messages?queue=billing&partition=42", "ignored by 1 of 2"],
                 ["letter", `dead-letter?id=${letter("ledger")}`, "2 events wait until it is replayed"],
-                ["late-repair", repairForm, "webhooks has already handled 1 newer event of this key."],
+                ["late-repair", repairForm, "Repair this message"],
             ]) {
                 await ada.page.goto(address(path))
                 for (const text of texts) await ada.see(text)

@@ -621,7 +621,7 @@ const scenarios = {
         await bob.leave()
     },
 
-    async "a replay can leave out messages that would come too late"(browser) {
+    async "a replay of messages that would come too late needs a decision"(browser) {
         const queue = await failedMessages(2)
         await call("push", { items: [{ queue, partition: "customer-0", transactionId: "later", payload: {} }] })
         await consume(queue, { status: "completed" })
@@ -630,8 +630,30 @@ const scenarios = {
         await ada.see("1 message would be processed after newer ones of the same partition")
         await ada.click(ada.button("Plan replay of 2"))
         await ada.see("The order changes: 1 message")
-        await ada.page.getByLabel("Leave out messages that would change the order").check()
+        assert(await ada.button("Plan replay of 2 messages").isDisabled(), "a replay out of order needs no decision")
+        await ada.page.getByLabel("Leave them out").check()
         await ada.button("Plan replay of 1 message").waitFor()
+        await ada.check("overtaken")
+        await ada.page.getByLabel("Replay them, although").check()
+        await ada.page.getByLabel("Why did they fail?").fill("late prices")
+        await ada.page.getByLabel("What has fixed it?").fill("nothing")
+        await ada.click(ada.button("Plan replay of 2 messages"))
+        await ada.see("No message has been replayed yet.")
+        assert(sql("SELECT if_overtaken FROM queen.replay_plan WHERE reason = 'late prices'") === "replay", "the plan lacks the decision")
+        sql("SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE reason = 'late prices'")
+
+        await ada.page.goto(address(`dead-letter?id=${sql(`SELECT id FROM queen.dlq('${queue}') WHERE partition = 'customer-0'`)}&repair=1`))
+        await ada.see("gets 1 newer event of this key before the repair.")
+        await ada.page.locator("form.plan textarea").fill('{"price": 1}')
+        await ada.page.getByLabel("Reason, for the audit log").fill("a number")
+        assert(await ada.button("Send corrected message").isDisabled(), "a repair out of order needs no decision")
+        await ada.page.getByLabel("Send it after the newer events").check()
+        await ada.click(ada.button("Send corrected message"))
+        await ada.button("Plan this repair").click()
+        await ada.see("waits for another person")
+        const repairs = `FROM queen.replay_plan WHERE queue = '${queue}' AND repair_hash IS NOT NULL`
+        assert(sql(`SELECT if_overtaken ${repairs}`) === "replay", "the repair lacks the decision")
+        sql(`SELECT queen.dlq_cancel_plan(plan_id) ${repairs}`)
         await ada.leave()
     },
 

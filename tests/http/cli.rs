@@ -343,20 +343,6 @@ async fn plan_prints_its_rate_and_destination_and_is_not_created_without_records
 }
 
 #[tokio::test]
-async fn plan_can_leave_out_dead_letters_with_later_processed_messages() {
-    let db = DeadLetterDatabase::create(1, json!({"parallel": "none"})).await;
-    let ada = create_login(&["queen_operator"]);
-    let plan = [&["plan", "--queue", "q", "--dry-run"], &REASON_OPTIONS[..]].concat();
-    assert!(!db.queen(&ada, &plan).expect(0).contains("--keep-order"));
-    let sql = shared_cluster().client(&db.database).await;
-    sql.batch_execute("SELECT queen.push('q', '1')").await.unwrap();
-    sql.batch_execute("SELECT queen.ack_lease(lease_id) FROM queen.pop('q', 'g')").await.unwrap();
-    let warned = db.queen(&ada, &plan);
-    assert!(warned.expect(0).contains("1 have later messages that their group has already processed"), "{warned:?}");
-    db.queen(&ada, &[&plan[..], &["--keep-order"]].concat()).expect(3);
-}
-
-#[tokio::test]
 async fn payloads_are_printed_only_on_request() {
     let db = DeadLetterDatabase::create(1, json!({})).await;
     let eve = create_login(&["queen_viewer"]);

@@ -117,25 +117,80 @@ async fn metrics_and_routes_show_blocked_keys() {
     http.get("/api/v1/dlq/plans").await.expect(200);
 }
 
+/// Leaves dead letters of the messages 1, 2 and 4 of one key. The group has completed 3. Returns their ids, and the database.
+async fn overtake(sql: &Client) -> (Vec<String>, DeadLetterDatabase) {
+    sql.batch_execute("SELECT queen.push('q', to_jsonb(n), 'k') FROM generate_series(1, 4) n").await.unwrap();
+    for status in ["dlq", "dlq", "completed", "dlq"] {
+        settle(sql, status).await;
+    }
+    let list = r#"SELECT id::text, current_database()::text FROM queen.dlq('q') ORDER BY "offset""#;
+    let rows = sql.query(list, &[]).await.unwrap();
+    (rows.iter().map(|row| row.get(0)).collect(), DeadLetterDatabase { database: rows[0].get(1) })
+}
+
 #[tokio::test]
-async fn routes_and_commands_pass_on_that_a_replay_is_out_of_order() {
+async fn plans_and_repairs_over_http_need_a_decision_about_overtaken_dead_letters() {
+    let http = sidecar().await;
+    let (ids, _) = overtake(&http.sql().await).await;
+    let mut plan = json!({"reason": "r", "remediation": "c", "filter": {"queue": "q"}});
+    let refused = http.post("/api/v1/dlq/plans", &plan).await;
+    assert_eq!(refused.expect(409)["code"], "overtaken");
+    assert!(refused.expect(409)["hint"].to_string().contains("ifOvertaken"));
+    for (decision, planned) in [("skip", 1), ("replay", 3)] {
+        plan["ifOvertaken"] = decision.into();
+        assert_eq!(http.post("/api/v1/dlq/plans", &plan).await.expect(201)["planned"], planned);
+    }
+    plan["ifOvertaken"] = "yes".into();
+    http.post("/api/v1/dlq/plans", &plan).await.expect(400);
+
+    let (path, mut repair) = (format!("/api/v1/dlq/{}/repair", ids[0]), json!({"payload": 1, "reason": "r"}));
+    http.post(&path, &repair).await.expect(409);
+    repair["ifOvertaken"] = "replay".into();
+    http.post(&path, &repair).await.expect(200);
+
+    let of_queen_mq = http.post(&format!("/api/v1/dlq/{}/replay", ids[1]), &json!({})).await;
+    assert!(of_queen_mq.expect(200)["warning"].to_string().contains("out of order"));
+}
+
+#[tokio::test]
+async fn the_commands_need_a_decision_about_overtaken_dead_letters() {
+    let http = sidecar().await;
+    let (ids, db) = overtake(&http.sql().await).await;
+    let login = create_login(&["queen_operator"]);
+    let run = |command: &str, more: &[&str]| {
+        let usual = [command, "--queue", "q", "--canary", "0", "--reason", "r", "--remediation", "c"];
+        db.queen(&login, &[&usual[..], more].concat())
+    };
+    for command in ["plan", "replay"] {
+        let refused = run(command, &[]);
+        refused.expect(1);
+        assert!(refused.err.contains("2 dead letter(s) are overtaken"), "{refused:?}");
+        assert!(refused.err.contains("--if-overtaken skip"), "{refused:?}");
+        assert!(
+            run(command, &["--dry-run"]).expect(0).contains("2 are overtaken by newer messages of their key; decide")
+        );
+    }
+    assert!(run("replay", &["--if-overtaken", "skip"]).expect(0).contains("1 moved"));
+    run("replay", &["--if-overtaken", "skip"]).expect(3);
+
+    let repair = ["repair", &ids[0], "--payload-file", "-", "--reason", "r"];
+    let refused = db.queen_with(&login, &repair, "1");
+    refused.expect(1);
+    assert!(refused.err.contains("--if-overtaken replay"), "{refused:?}");
+    db.queen_with(&login, &[&repair[..], &["--if-overtaken", "replay"]].concat(), "1").expect(0);
+    assert!(run("replay", &["--if-overtaken", "replay"]).expect(0).contains("1 moved"));
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_is_cancelled_over_http_is_not_replayed() {
     let http = sidecar().await;
     let sql = http.sql().await;
-    sql.batch_execute("SELECT queen.push('q', to_jsonb(n), 'k') FROM generate_series(1, 4) n").await.unwrap();
-    for status in ["dlq", "dlq", "dlq", "completed"] {
-        settle(&sql, status).await;
-    }
-    let rows = sql.query("SELECT id::text, current_database()::text FROM queen.dlq('q')", &[]).await.unwrap();
-    for (row, (action, body)) in
-        rows.iter().zip([("replay", json!({})), ("repair", json!({"payload": 1, "reason": "r"}))])
-    {
-        let answer = http.post(&format!("/api/v1/dlq/{}/{action}", row.get::<_, &str>(0)), &body).await;
-        assert!(answer.expect(200)["warning"].to_string().contains("out of order"), "{action}");
-    }
-    let repair = ["repair", rows[2].get(0), "--payload-file", "-", "--reason", "r"];
-    let repaired =
-        DeadLetterDatabase { database: rows[2].get(1) }.queen_with(&create_login(&["queen_operator"]), &repair, "1");
-    assert!(repaired.expect(0).starts_with("repaired") && repaired.err.contains("warning: the replay is out of order"));
+    let pushed = sql.query_one("SELECT message_id::text FROM queen.push('q', '1', 'k')", &[]).await.unwrap();
+    settle(&sql, "dlq").await;
+    let path = format!("/api/v1/jobs/q/{}/cancel", pushed.get::<_, &str>(0));
+    assert_eq!(http.post(&path, &json!({"group": "g"})).await.expect(200)["result"], "cancelled");
+    let plan = json!({"reason": "r", "remediation": "c", "filter": {"queue": "q"}, "dryRun": true});
+    assert_eq!(http.post("/api/v1/dlq/plans", &plan).await.expect(200)["planned"], 0);
 }
 
 #[tokio::test]

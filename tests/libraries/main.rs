@@ -34,9 +34,12 @@ fn unpack_program(release: &str, language: &str, library: &str) -> Result<PathBu
 }
 
 /// Makes the edits that upgrade steps ask for. Each is a line `LANGUAGE/FILE: OLD => NEW` of `differences/programs.txt`.
-fn follow_upgrade_steps(release: &str, language: &str, folder: &Path) -> Result<(), Failed> {
+/// It is for today's library, and for that of the release too if it begins with `both `.
+fn follow_upgrade_steps(release: &str, language: &str, library: &str, folder: &Path) -> Result<(), Failed> {
     let list = std::fs::read_to_string(format!("{TESTS}/releases/{release}/differences/programs.txt"));
-    for line in list.unwrap_or_default().lines().filter_map(|line| line.strip_prefix(language)?.strip_prefix('/')) {
+    let list = list.unwrap_or_default();
+    let lines = list.lines().filter_map(|line| line.strip_prefix("both ").or((library == CURRENT).then_some(line)));
+    for line in lines.filter_map(|line| line.strip_prefix(language)?.strip_prefix('/')) {
         let parts = line.split_once(": ").and_then(|(file, edit)| Some((folder.join(file), edit.split_once(" => ")?)));
         let (path, (old, new)) = parts.ok_or_else(|| format!("not an edit: {line}"))?;
         let source = std::fs::read_to_string(&path)?;
@@ -116,11 +119,13 @@ impl Build {
 
 fn frozen_program_works(release: &'static str, language: &'static str, main: &str) -> Result<(), Failed> {
     let upgraded = unpack_program(release, language, CURRENT)?;
-    follow_upgrade_steps(release, language, &upgraded)?;
+    follow_upgrade_steps(release, language, CURRENT, &upgraded)?;
     let new = Build::new(&upgraded.join(main), language, CURRENT);
     new.check_after_use_defaults()?;
     new.check_with_single_grants_of(release)?;
-    let old = Build::new(&unpack_program(release, language, release)?.join(main), language, release);
+    let frozen = unpack_program(release, language, release)?;
+    follow_upgrade_steps(release, language, release, &frozen)?;
+    let old = Build::new(&frozen.join(main), language, release);
     old.check()?;
     old.check_after_use_defaults()?;
     old.enqueue_for(&new)?;

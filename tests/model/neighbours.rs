@@ -240,10 +240,11 @@ impl Play {
             r#"SELECT id FROM queen.dlq('q', '{group}', max_rows => 1000) ORDER BY partition, "offset" LIMIT 1"#
         ));
         let Some(id) = id.as_str() else { return };
-        let plan = format!("dlq_plan_for('group', 'why', 'how', '{{{id}}}', rate => 1000, canary => 0");
+        const INSIST: &str = "if_overtaken => 'replay'";
+        let plan = format!("dlq_plan_for('group', 'why', 'how', '{{{id}}}', rate => 1000, canary => 0, {INSIST}");
         self.call(match (self.plans_choose, repair) {
             (false, None) => format!("dlq_move_v1('{id}')"),
-            (false, Some(payload)) => format!("dlq_repair('{id}', '{payload}', 'corrected')"),
+            (false, Some(payload)) => format!("dlq_repair('{id}', '{payload}', 'corrected', {INSIST})"),
             (true, None) => format!("dlq_run((queen.{plan}) ->> 'planId')::uuid)"),
             (true, Some(payload)) => {
                 format!("dlq_send_repair((queen.{plan}, repair => '{payload}') ->> 'planId')::uuid)")

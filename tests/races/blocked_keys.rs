@@ -52,7 +52,7 @@ impl Call {
             PopByName => pop("auto_ack => true, partition => 'key'"),
             Push => format!("SELECT queen.push('{queue}', '2', 'key'); SELECT queen.flush()"),
             Replay => decide("dlq_move_v1(id)"),
-            Repair => decide("dlq_repair(id, '9', 'corrected')"),
+            Repair => decide("dlq_repair(id, '9', 'corrected', if_overtaken => 'replay')"),
             Discard => decide("dlq_discard(ARRAY[id], 'test', 'a note')"),
             Purge => format!("SELECT queen.dlq_purge('{queue}')"),
             SeekBack => format!("SELECT queen.seek('{queue}', 'g', to_timestamp => '-infinity')"),

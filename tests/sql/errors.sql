@@ -95,6 +95,9 @@ UPDATE queen.replay_plan SET expires_at = now();
 SELECT queen.dlq_approve(:'plan_id');
 RESET queen.actor;
 SELECT queen.dlq_repair('0190aaaa-0000-7000-8000-00000000000f', '1', 'r');
+-- QN028 an overtaken dead letter
+SELECT status FROM queen.push('dead', '3', partition => 'other');
+SELECT queen.dlq_move_all('dead');
 -- 22007 malformed times
 SELECT queen.pop('q', 'new', subscription_from => 'soon');
 -- 25001 in a transaction block, 25006 in a read-only transaction

@@ -156,8 +156,8 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /**
-   * Cancels a job when the transaction commits. Returns `cancelled` if it was waiting, and `done` also for a dead
-   * letter. If it is `running`, its `signal` aborts when the worker next renews the lease.
+   * Cancels a job when the transaction commits. Returns `cancelled` if it was waiting or a dead letter, which no replay
+   * then runs. If it is `running`, its `signal` aborts when the worker next renews the lease.
    */
   async cancel(database: Database, id: string, options: GroupOption = {}): Promise<Cancelled> {
     return storeOf(database).cancel(this, jobId(id), groupOf("cancel", options));

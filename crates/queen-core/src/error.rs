@@ -70,6 +70,8 @@ pub enum ErrorKind {
     OwnPlan,
     /// The dead letter does not exist, or was already replayed or discarded.
     DeadLetterNotFound,
+    /// A replay would come after newer messages of its key, and the caller has not decided about that.
+    Overtaken,
     /// A request to schedule messages, or to cancel scheduled messages, is malformed.
     TimersBadRequest,
     /// A message is scheduled too far in the future.
@@ -123,6 +125,7 @@ impl ErrorKind {
         Self::PlanTooLarge,
         Self::OwnPlan,
         Self::DeadLetterNotFound,
+        Self::Overtaken,
         Self::TimersBadRequest,
         Self::TimerHorizonExceeded,
         Self::FlowFinished,
@@ -168,6 +171,7 @@ impl ErrorKind {
             Self::PlanTooLarge => ("QN025", 413, "plan_too_large"),
             Self::OwnPlan => ("QN026", 403, "own_plan"),
             Self::DeadLetterNotFound => ("QN027", 404, "dead_letter_not_found"),
+            Self::Overtaken => ("QN028", 409, "overtaken"),
             Self::TimersBadRequest => ("QN029", 400, "timers_bad_request"),
             Self::TimerHorizonExceeded => ("QN030", 403, "timer_horizon_exceeded"),
             Self::FlowFinished => ("QN031", 409, "flow_finished"),

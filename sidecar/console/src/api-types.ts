@@ -416,6 +416,7 @@ export interface Api {
         repairDeadLetter: {
             payload: unknown
             reason: string
+            ifOvertaken?: string | null
             queue?: string | null
             partition?: string | number | null
         }
@@ -543,6 +544,7 @@ export interface Api {
             toQueue?: string | null
             toPartition?: string | null
             replayTo?: string | null
+            ifOvertaken?: string | null
             rate?: number | null
             canary?: number | null
             autoWiden?: boolean | null
@@ -2052,7 +2054,6 @@ export interface Repaired {
     offset: number
     originalTransactionId: string
     warnings?: GapWarnings
-    warning?: string
     partitionId: string
 }
 export interface TimeSpan {
@@ -2629,6 +2630,7 @@ export interface ReplayPlan {
     planId: string
     state: "planned" | "approved" | "running" | "paused" | "canary_done" | "done" | "cancelled" | "expired"
     phase: "canary" | "rest"
+    ifOvertaken?: "refuse" | "skip" | "replay"
     planned: number
     moved: number
     duplicate: number

@@ -172,16 +172,18 @@ export const getPlanRecords = (id: string, state?: string, after?: string) =>
 /** The server refuses a plan with more dead letters than this, unless the request has a higher `maxRecords`. */
 export const DEFAULT_MAX_RECORDS = 100_000
 export const HIGHEST_MAX_RECORDS = 1_000_000
+/** The status with which the server refuses a plan or a repair that would come after newer messages. */
+export const OVERTAKEN_STATUS = 409
 export const planReplay = (plan: PlanRequest) => post<"planReplay">("api/v1/dlq/plans", JSON.stringify(plan))
 export async function tryPlan(plan: PlanRequest, repair?: JsonText) {
     const request = { ...plan, maxRecords: HIGHEST_MAX_RECORDS, dryRun: true }
     return await postQuietly<"planReplay">("api/v1/dlq/plans", repair ? withJson(request, "repair", repair) : JSON.stringify(request)) as PlannedReplay
 }
 /** Plans a repair. The payload is sent as the given text, because the approval is for exactly this text. */
-export const planRepair = (id: string, payload: string, reason: string, remediation: string) =>
-    post<"planReplay">("api/v1/dlq/plans", withJson({ ids: [id], reason, remediation }, "repair", payload))
-export const repair = (id: string, payload: string, reason: string) =>
-    post<"repairDeadLetter">(`api/v1/dlq/${encodeURIComponent(id)}/repair`, withJson({ reason }, "payload", payload))
+export const planRepair = (id: string, payload: string, reason: string, remediation: string, ifOvertaken: string) =>
+    post<"planReplay">("api/v1/dlq/plans", withJson({ ids: [id], reason, remediation, ifOvertaken }, "repair", payload))
+export const repair = (id: string, payload: string, reason: string, ifOvertaken: string) =>
+    post<"repairDeadLetter">(`api/v1/dlq/${encodeURIComponent(id)}/repair`, withJson({ reason, ifOvertaken }, "payload", payload))
 
 export const stepPlan = (id: string, step: "approve" | "run" | "widen" | "pause" | "resume" | "cancel", body: object = {}) =>
     post<"runReplayPlan">(`api/v1/dlq/plans/${encodeURIComponent(id)}/${step}`, JSON.stringify(body))

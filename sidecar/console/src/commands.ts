@@ -32,16 +32,15 @@ export function planCommands(plan: PlanRequest): Commands {
     const extras = [
         ["rate", "rate", plan.rate], ["canary", "canary", plan.canary], ["max-records", "max_records", plan.maxRecords],
         ["to-queue", "to_queue", plan.toQueue], ["to-partition", "to_partition", plan.toPartition],
+        ["if-overtaken", "if_overtaken", plan.ifOvertaken],
     ].filter(([, , value]) => value !== undefined && value !== "")
-    const commands: Commands = [
+    return [
         ["queen dlq", "queen dlq plan" + options(plan) + option("reason", plan.reason) + option("remediation", plan.remediation)
             + extras.map(([name, , value]) => option(String(name), String(value))).join("") + (plan.replayTo ? option("replay-to", plan.replayTo) : "")],
         ["curl", curl("api/v1/dlq/plans", plan)],
         ["SQL", `SELECT queen.${plan.replayTo ? `dlq_plan_for(${sql(plan.replayTo)}, ` : "dlq_plan("}${sql(plan.reason)}, ${sql(plan.remediation)}, ${argument(plan)}`
             + extras.map(([, name, value]) => `, ${name} => ${typeof value === "number" ? value : sql(String(value))}`).join("") + ");"],
     ]
-    // `queen dlq` has no option for this key of the filter.
-    return plan.filter?.overtaken ? commands.slice(1) : commands
 }
 
 const STEPS = { approve: "dlq_approve", run: "dlq_run", widen: "dlq_widen", pause: "dlq_pause_plan", resume: "dlq_resume_plan", cancel: "dlq_cancel_plan" }

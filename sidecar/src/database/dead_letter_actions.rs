@@ -26,13 +26,14 @@ pub struct NewPlan {
     /// The corrected payload.
     pub repair: Option<String>,
     pub replay_to: Option<String>,
+    pub if_overtaken: Option<String>,
 }
 
 impl NewPlan {
     const AS_CONFIGURED: Statement = "SELECT queen.dlq_plan($1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
-         coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json)::text";
-    const WITH_CHOICE: Statement = "SELECT queen.dlq_plan_for($14, $1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
-         coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json)::text";
+         coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json, $14)::text";
+    const WITH_CHOICE: Statement = "SELECT queen.dlq_plan_for($15, $1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
+         coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json, $14)::text";
 
     pub fn statement(&self) -> Statement {
         if self.replay_to.is_some() { Self::WITH_CHOICE } else { Self::AS_CONFIGURED }
@@ -53,6 +54,7 @@ impl NewPlan {
             &self.max_records,
             &self.dry_run,
             &self.repair,
+            &self.if_overtaken,
         ];
         if self.replay_to.is_some() {
             params.push(&self.replay_to);
@@ -86,12 +88,13 @@ pub struct Repairing<'a> {
     pub reason: Option<String>,
     pub to_queue: Option<String>,
     pub to_partition: Option<String>,
+    pub if_overtaken: Option<String>,
 }
 
 impl Repairing<'_> {
-    pub const STATEMENT: Statement = "SELECT queen.dlq_repair($1, $2::json, $3, $4, $5)::text";
+    pub const STATEMENT: Statement = "SELECT queen.dlq_repair($1, $2::json, $3, $4, $5, $6)::text";
 
-    pub fn params(&self) -> [Param<'_>; 5] {
-        [&self.id, &self.payload, &self.reason, &self.to_queue, &self.to_partition]
+    pub fn params(&self) -> [Param<'_>; 6] {
+        [&self.id, &self.payload, &self.reason, &self.to_queue, &self.to_partition, &self.if_overtaken]
     }
 }

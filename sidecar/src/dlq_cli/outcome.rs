@@ -14,11 +14,13 @@ const NO_ROLE: &str =
     "the login has no role for this: GRANT queen_viewer (to look) or queen_operator (to act) TO the login";
 
 /// Maps SQL names in PostgreSQL's error hints to the equivalent commands and flags of `queen dlq`.
-const COMMANDS: [(&str, &str); 6] = [
+const COMMANDS: [(&str, &str); 8] = [
     ("queen.dlq_approve", "queen dlq approve PLAN"),
     ("queen.dlq_repair", "queen dlq repair"),
     ("queen.dlq_send_repair", "queen dlq send-repair PLAN"),
     ("queen.dlq_run", "queen dlq run PLAN"),
+    ("if_overtaken => 'skip'", "--if-overtaken skip"),
+    ("if_overtaken => 'replay'", "--if-overtaken replay"),
     ("max_records", "--max-records"),
     ("in ids", "by --id"),
 ];

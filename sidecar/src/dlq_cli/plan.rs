@@ -30,9 +30,9 @@ Examples:
 pub struct Plan {
     #[command(flatten)]
     selection: Selection,
-    /// Leave out dead letters whose group has already processed later messages of the same partition
-    #[arg(long, conflicts_with = "ids")]
-    keep_order: bool,
+    /// Decide about dead letters whose replay would come after newer messages of their key [default: refuse]
+    #[arg(long, value_name = "refuse|skip|replay", value_parser = word)]
+    if_overtaken: Option<String>,
     /// Replay the dead letter with this id, instead of using a filter; may be given several times
     #[arg(long = "id", value_parser = ids)]
     ids: Vec<Ids>,
@@ -127,12 +127,9 @@ impl Plan {
 
     /// Returns the plan that the options describe.
     fn new_plan(&self) -> Result<NewPlan, Failure> {
-        let (ids, mut filter) = (all_ids(&self.ids), self.selection.json());
+        let (ids, filter) = (all_ids(&self.ids), self.selection.json());
         if filter.is_some() == ids.is_some() {
             return Err(Failure::usage("give either a filter, such as --queue, or --id"));
-        }
-        if let Some(filter) = filter.as_mut().filter(|_| self.keep_order) {
-            filter["overtaken"] = "no".into();
         }
         Ok(NewPlan {
             reason: self.reason.clone(),
@@ -148,6 +145,7 @@ impl Plan {
             max_records: Some(self.max_records),
             dry_run: self.dry_run,
             replay_to: self.replay_to.clone(),
+            if_overtaken: self.if_overtaken.clone(),
             repair: self.repair_file.as_deref().map(read_payload).transpose()?,
         })
     }
@@ -168,7 +166,7 @@ impl Plan {
         let mut output = id.map_or_else(|| "dry run: nothing was written\n".to_owned(), |id| format!("plan {id}\n"));
         output += &format!("{} records; expires {}\n{span}", plan["planned"], short(&plan["expiresAt"]));
         output += &format!("replays {} messages a second, canary of {}, {destination}\n", self.rate, self.canary);
-        output += &consequences(plan, "--keep-order");
+        output += &consequences(plan, self.if_overtaken.as_deref());
         if let Some(hash) = plan["repairHash"].as_str() {
             output += &format!("the plan is for a repair with a payload whose SHA-256 is {hash}\n");
         }
@@ -197,6 +195,11 @@ pub async fn create(db: &Session, mut new: NewPlan, filter: &Filter) -> Result<V
     let is_dry_run = std::mem::replace(&mut new.dry_run, true);
     let mut plan = db.call(new.statement(), &new.params()).await?;
     if plan["planned"] == 0 {
+        if let Some(skipped) = plan["overtaken"]["count"].as_u64().filter(|count| *count > 0) {
+            return Err(Failure::not_found(format!(
+                "all {skipped} dead letters are overtaken, and stay pending: no plan was made"
+            )));
+        }
         check_names(db, &filter.queue, &filter.consumer_group).await?;
         let span = filter.repeat_time_span(&mut plan);
         let none = format!("no pending dead letter is selected: no plan was made\n{span}");
@@ -204,15 +207,13 @@ pub async fn create(db: &Session, mut new: NewPlan, filter: &Filter) -> Result<V
     }
     if !is_dry_run {
         new.dry_run = false;
-        let overtaken = plan["overtaken"].take();
         plan = db.call(new.statement(), &new.params()).await?;
-        plan["overtaken"] = overtaken;
     }
     Ok(plan)
 }
 
-/// Returns lines about a new plan's effect on order, blocked keys and other groups. `keep_order` names that option.
-pub fn consequences(plan: &Value, keep_order: &str) -> String {
+/// Returns lines about a new plan's effect on order, blocked keys and other groups.
+pub fn consequences(plan: &Value, if_overtaken: Option<&str>) -> String {
     let mut output = String::new();
     if let Some(keys) = plan["blockedKeys"].as_u64().filter(|keys| *keys > 0) {
         let waiting = &plan["waitingEvents"];
@@ -223,10 +224,12 @@ pub fn consequences(plan: &Value, keep_order: &str) -> String {
         output += &format!("{count} of the dead letters are also in another plan: queen dlq plan --list\n");
     }
     if let Some(count) = plan["overtaken"]["count"].as_u64().filter(|count| *count > 0) {
-        output += &format!(
-            "{count} have later messages that their group has already processed; \
-             {keep_order} skips these dead letters\n"
-        );
+        let fate = match if_overtaken {
+            Some("skip") => "they stay pending",
+            Some("replay") => "their replays may overwrite newer data",
+            _ => "decide with --if-overtaken skip or --if-overtaken replay",
+        };
+        output += &format!("{count} are overtaken by newer messages of their key; {fate}\n");
     }
     for groups in audience(plan).into_iter().chain(conflating_groups(plan)) {
         output += &format!("{groups}\n");

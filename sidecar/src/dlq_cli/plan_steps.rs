@@ -191,6 +191,9 @@ pub fn summary(status: &Value) -> String {
     if status["repairHash"].is_string() {
         lines.push(format!("the plan is for a repair with a payload whose SHA-256 is {}", name(&status["repairHash"])));
     }
+    if status["ifOvertaken"] == "replay" {
+        lines.push("it also replays dead letters that newer messages of their key have overtaken".to_owned());
+    }
     lines.extend(audience(status));
     let canary = &status["canary"];
     if count(canary, "size") > 0 {

@@ -1,4 +1,5 @@
 use crate::database::dead_letter_actions::Repairing;
+use crate::dlq_cli::arguments::word;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::text;
@@ -37,21 +38,21 @@ pub struct Repair {
     /// Send the message to this partition [default: its own partition]
     #[arg(long = "to-partition", allow_negative_numbers = true)]
     partition: Option<String>,
+    /// Decide what happens if the repair would come after newer messages of its key [default: refuse]
+    #[arg(long, value_name = "refuse|replay", value_parser = word)]
+    if_overtaken: Option<String>,
 }
 
 impl Repair {
     pub async fn run(self, db: &Session) -> Outcome {
         let payload = &read_payload(&self.payload_file)?;
-        let Repair { id, reason, queue: to_queue, partition: to_partition, .. } = self;
-        let repairing = Repairing { id, payload, reason: Some(reason), to_queue, to_partition };
+        let Repair { id, reason, queue: to_queue, partition: to_partition, if_overtaken, .. } = self;
+        let repairing = Repairing { id, payload, reason: Some(reason), to_queue, to_partition, if_overtaken };
         print_sent(db, &db.call(Repairing::STATEMENT, &repairing.params()).await?)
     }
 }
 
 pub fn print_sent(db: &Session, sent: &Value) -> Outcome {
-    if let Some(warning) = sent["warning"].as_str() {
-        Failure::failed(warning).warn();
-    }
     let [queue, partition, message] = ["queue", "partition", "messageId"].map(|key| text(&sent[key]));
     db.print(sent, || format!("repaired: message {message} in queue {queue}, partition {partition}"))
 }

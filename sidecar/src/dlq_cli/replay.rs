@@ -50,6 +50,9 @@ pub struct Replay {
     /// Replay to the `group` of each dead letter alone, or to `all` groups [default: the queue option replayTo]
     #[arg(long, value_name = "group|all", value_parser = word)]
     replay_to: Option<String>,
+    /// Decide about dead letters whose replay would come after newer messages of their key [default: refuse]
+    #[arg(long, value_name = "refuse|skip|replay", value_parser = word)]
+    if_overtaken: Option<String>,
     /// Replay this many dead letters per second [default: 1000 with --blocking, otherwise 10]
     #[arg(long, value_parser = rate)]
     rate: Option<f64>,
@@ -64,7 +67,7 @@ pub struct Replay {
     dry_run: bool,
     /// Go on with this plan instead of creating one
     #[arg(long, value_parser = id::read)]
-    #[arg(conflicts_with_all = ["reason", "remediation", "replay_to", "rate", "canary", "dry_run"])]
+    #[arg(conflicts_with_all = ["reason", "remediation", "replay_to", "if_overtaken", "rate", "canary", "dry_run"])]
     plan: Option<Uuid>,
 }
 
@@ -88,12 +91,13 @@ impl Replay {
             max_records: Some(MAX_RECORDS),
             dry_run: self.dry_run,
             replay_to: self.replay_to.clone(),
+            if_overtaken: self.if_overtaken.clone(),
             ..NewPlan::default()
         };
         let mut plan = create(db, new, &self.selection.filter).await?;
         remove_payloads(&mut plan["sample"]);
         let span = self.selection.filter.repeat_time_span(&mut plan);
-        let (planned, consequences) = (&plan["planned"], consequences(&plan, "queen dlq plan --keep-order"));
+        let (planned, consequences) = (&plan["planned"], consequences(&plan, self.if_overtaken.as_deref()));
         let description =
             format!("{planned} records, {rate} a second, canary of {}\n{span}{consequences}", self.canary);
         let Some(id) = plan["planId"].as_str().and_then(|id| id.parse().ok()) else {

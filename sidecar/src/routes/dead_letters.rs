@@ -122,7 +122,8 @@ pub async fn note(context: Context, body: Bytes) -> HandlerResult {
 }
 
 pub async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
-    let [_, reason, queue, partition] = json_body::strict_object(&body, &["payload", "reason", "queue", "partition"])?;
+    let [_, reason, queue, partition, if_overtaken] =
+        json_body::strict_object(&body, &["payload", "reason", "queue", "partition", "ifOvertaken"])?;
     // A JSON `null` is a valid payload, so a dead letter's corrected payload is missing only if its JSON key is absent.
     let Ok([Some(payload)]) = queen_core::payload::read_object(json_body::text(&body)?, &["payload"]) else {
         return Err(Problem::bad_body("payload is missing (null is allowed)"));
@@ -134,6 +135,7 @@ pub async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> Ha
         reason: json_body::any_text(reason, "reason")?,
         to_queue: json_body::any_text(queue, "queue")?,
         to_partition: json_body::any_text(partition, "partition")?,
+        if_overtaken: json_body::any_text(if_overtaken, "ifOvertaken")?,
     };
     Ok(ok(&context.change(Repairing::STATEMENT, &repairing.params()).await?))
 }

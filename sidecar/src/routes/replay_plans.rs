@@ -60,7 +60,7 @@ pub async fn send_repair(context: Context, Path(id): Path<String>, body: Bytes) 
 }
 
 pub async fn create(context: Context, body: Bytes) -> HandlerResult {
-    const KEYS: [&str; 14] = [
+    const KEYS: [&str; 15] = [
         "reason",
         "remediation",
         "ids",
@@ -75,6 +75,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         "dryRun",
         "repair",
         "replayTo",
+        "ifOvertaken",
     ];
     let [
         reason,
@@ -91,6 +92,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         dry_run,
         repair,
         replay_to,
+        if_overtaken,
     ] = json_body::strict_object(&body, &KEYS)?;
     let filter = context.filter(filter).await?;
     let new = NewPlan {
@@ -108,6 +110,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         dry_run: json_body::flag(dry_run, "dryRun")?,
         repair: repair.map(str::to_owned),
         replay_to: json_body::any_text(replay_to, "replayTo")?,
+        if_overtaken: json_body::any_text(if_overtaken, "ifOvertaken")?,
     };
     let mut plan = context.call(CallKind::Expensive, new.statement(), &new.params()).await?;
     filter.repeat_time_span(&mut plan);

@@ -10,19 +10,22 @@
 --   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
 --   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}, or
 --                   {"partition": "shop-4"} for one key.
+--   if_overtaken    What to do if a replay would come after newer messages of its key, and so could overwrite newer data.
+--                   refuse: fail. skip: leave those dead letters pending. replay: replay them, too.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
---         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+--         overtaken counts the dead letters that if_overtaken has skipped or replayed.
 --         It can also have "warnings", as in that function.
--- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
+-- Errors: 22023 (invalid filter); QN028 (a dead letter is overtaken); those of queen.dlq_move_v1. After an error, nothing is moved.
 -- Example: SELECT queen.dlq_move_all('orders');
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no
 -- Test: SELECT queen.dlq_move_all('orders', 'nobody');
-CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
+CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL,
+                                   if_overtaken text DEFAULT 'refuse')
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_dlq_move_all';
 
-REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar, queen_service;
+REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) TO queen_operator, queen_sidecar, queen_service;

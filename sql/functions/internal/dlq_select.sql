@@ -116,7 +116,7 @@ BEGIN
                bool_or(s.may_be_replay AND f.first_offset IS NULL) OVER (PARTITION BY s.partition_id) AS lacks_offsets
           FROM (SELECT m.* FROM matching m
                  WHERE filter ->> 'overtaken' IS NULL
-                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching), true) o)
                  LIMIT max_records) s
           LEFT JOIN LATERAL (SELECT * FROM queen.first_place(s.partition_id, s.consumer_group, s.message_id, s.at_offset)
                               WHERE s.may_be_replay OFFSET 0) f ON true),

@@ -20,7 +20,7 @@ CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
             $1.plan_id, $1.tenant, $1.reason, $1.remediation, $1.selection, $1.to_queue, $1.to_partition, $1.rate,
             $1.canary, $1.auto_widen, $1.max_records, $1.expires_at, $1.planned_by, $1.needs_approval,
             $1.repair_hash),
-            array_to_string($2, ','), queen.replay_group_queues($1.sources)), 'UTF8')), 'hex')
+            array_to_string($2, ','), queen.replay_group_queues($1.sources), $1.if_overtaken), 'UTF8')), 'hex')
 $$;
 
 REVOKE ALL ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) FROM PUBLIC;

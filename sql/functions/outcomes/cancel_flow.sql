@@ -1,14 +1,14 @@
 -- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
 --
--- Members are cancelled as by queen.cancel, for all groups that the flow waits for. Only a flow that keeps its members knows
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for, and their dead letters are discarded. Only a flow that keeps its members knows
 -- their replays and older dead letters.
 --
 -- Arguments:
 --   flow_id  As in queen.flow_members.
--- Result: {"cancelled", "left"}. A job counts once for each group. left counts those that go on, and a WARNING names them:
+-- Result: {"cancelled", "left"}. A job counts once for each group, and so does an open dead letter. left counts those that go on, and a WARNING names them:
 --         - ordered: they are in an ordered partition.
 --         - busy: another transaction is changing them. Call again.
---         - dead: they are dead letters, which run if somebody replays them. Discard them.
+--         - dead: they are dead letters in a queue with requireDiscardApproval. Request their discard.
 --         - duplicate: their push was a duplicate, so the job is also somebody else's.
 --         - noGroup: no group of the flow reads them yet.
 -- Errors: 22023 (there is no such flow).

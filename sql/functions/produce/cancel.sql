@@ -14,18 +14,22 @@
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
 --                   groups.
 -- Result: The state of the message before the call.
---         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered.
+--         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered. Or it was a
+--           dead letter, which the call has discarded, so that no replay runs it. A key that this has blocked continues.
 --         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
 --           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
 --           message comes again after a rollback.
---         - done: the group has completed it, or it is a dead letter without a replay.
+--         - done: the group has completed it, or its dead letter is already discarded or deleted.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
---         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both.
+--         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both, but
+--         still dead for a dead letter.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
---         or consumer_group is NULL, and only named groups read the queue).
+--         or consumer_group is NULL, and only named groups read the queue); QN022 (it is a dead letter, and the queue
+--         has requireDiscardApproval).
 -- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
--- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
+-- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event,
+--         queen.dead_letter_record (written).
 -- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
 --        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 -- Read-only: no

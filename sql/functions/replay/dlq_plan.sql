@@ -4,8 +4,8 @@
 -- that got it after the planning, another person must first call queen.dlq_approve.
 -- - Its list of dead letters never changes. If a replayed message fails again, the new dead letter is not in the plan,
 --   so no message is replayed in a loop.
--- - An approval holds until expires_at, and only while dead letters, destination, replayTo, rate, canary, reason and expiry are
---   unchanged.
+-- - An approval holds until expires_at, and only while dead letters, destination, replayTo, if_overtaken, rate, canary, reason
+--   and expiry are unchanged.
 -- - Each message is replayed once, even across a crash, because it is pushed and counted in one transaction. Its dead
 --   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
 -- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
@@ -15,8 +15,8 @@
 --   number of replays.
 -- - The dead letters of an ordered partition keep their order, also one that has failed again after a replay.
 --
--- A dead letter is overtaken if its group has handled a newer message of the same ordered partition. Its replay breaks
--- the order.
+-- A dead letter is overtaken if its replay would come after a newer message of its ordered key. One that becomes overtaken
+-- after the planning stays pending, and the plan counts it as refused, unless if_overtaken is replay.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -28,7 +28,7 @@
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 As in a push, partition can be an integer.
---                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
+--                 {"overtaken": "no"} selects those that no newer message has overtaken, also among messages without a key.
 --                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
@@ -44,9 +44,11 @@
 --                 queen.dlq_send_repair sends it; queen.dlq_run refuses such a plan. The plan keeps it until it ends,
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
+--   if_overtaken  What to do with overtaken dead letters. refuse: fail, unless this is a dry run. skip: leave them out of
+--                 the plan, which is not allowed for a repair. replay: replay them, too.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
 --         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups",
---         "blockedKeys", "waitingEvents", "warnings", "sample"}.
+--         "blockedKeys", "waitingEvents", "warnings", "sample", "overtaken"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
@@ -64,11 +66,11 @@
 --           They also say what a group will repeat or lack (docs/reference/gaps.md).
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
---         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
---           later messages in `later`. Only the first 10000 dead letters are checked.
+--         - overtaken: {"count", "checked", "sample"}. The sample has up to 5, with the number of newer messages in `later`.
+--           If the result changes nothing, as in a dry run without skip, only the first 10000 dead letters are checked.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]", or has a type that the failed group ignores); QN003 (repair is too large);
---         QN010 (the filter must read an encrypted payload, and the keys are invalid).
+--         QN028 (a dead letter is overtaken); QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
@@ -88,7 +90,8 @@ CREATE FUNCTION queen.dlq_plan(
     expires_in interval DEFAULT '24 hours',
     max_records int DEFAULT 100000,
     dry_run boolean DEFAULT false,
-    repair json DEFAULT NULL
+    repair json DEFAULT NULL,
+    if_overtaken text DEFAULT 'refuse'
 )
     RETURNS jsonb
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -96,9 +99,9 @@ CREATE FUNCTION queen.dlq_plan(
     AS $$
 BEGIN
     RETURN queen.dlq_plan_for(NULL, reason, remediation, ids, filter, to_queue, to_partition, rate, canary,
-                              auto_widen, expires_in, max_records, dry_run, repair);
+                              auto_widen, expires_in, max_records, dry_run, repair, if_overtaken);
 END
 $$;
 
-REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
+REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) TO queen_operator, queen_sidecar;

@@ -15,6 +15,7 @@
 --   max_records   The same as in queen.dlq_plan.
 --   dry_run       The same as in queen.dlq_plan.
 --   repair        The same as in queen.dlq_plan.
+--   if_overtaken  The same as in queen.dlq_plan.
 -- Result: As in queen.dlq_plan.
 -- Errors: Those of queen.dlq_plan; 22023 (group with another queue as the destination).
 -- Example: SELECT queen.dlq_plan_for('group', 'warehouse was down', 'change 4711', filter => '{"queue": "orders"}', dry_run => true);
@@ -36,7 +37,8 @@ CREATE FUNCTION queen.dlq_plan_for(
     expires_in interval DEFAULT '24 hours',
     max_records int DEFAULT 100000,
     dry_run boolean DEFAULT false,
-    repair json DEFAULT NULL
+    repair json DEFAULT NULL,
+    if_overtaken text DEFAULT 'refuse'
 )
     RETURNS jsonb
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -53,6 +55,8 @@ DECLARE
     queues  jsonb;
     held    bigint;
     late    jsonb;
+    checked int;
+    overtaken_ids uuid[];
     audience jsonb;
     blocks  jsonb;
     warning text;
@@ -81,6 +85,12 @@ BEGIN
     IF replay_to NOT IN ('all', 'group') THEN
         RAISE EXCEPTION 'replay_to must be all or group' USING ERRCODE = '22023';
     END IF;
+    plan.if_overtaken := lower(btrim(coalesce(dlq_plan_for.if_overtaken, 'refuse')));
+    IF plan.if_overtaken NOT IN ('refuse', 'replay') AND repair IS NOT NULL THEN
+        RAISE EXCEPTION 'if_overtaken must be refuse or replay for a repair' USING ERRCODE = '22023';
+    ELSIF plan.if_overtaken NOT IN ('refuse', 'skip', 'replay') THEN
+        RAISE EXCEPTION 'if_overtaken must be refuse, skip or replay' USING ERRCODE = '22023';
+    END IF;
     FOREACH bad IN ARRAY ARRAY[dlq_plan_for.to_queue, dlq_plan_for.to_partition] LOOP
         IF btrim(bad) = '' OR length(bad) > 255 OR bad ~ '[[:cntrl:]]' THEN
             RAISE EXCEPTION 'the destination has a name that is not allowed' USING ERRCODE = 'QN001';
@@ -96,6 +106,31 @@ BEGIN
     chosen := coalesce(chosen, '{}');
 
     plan.to_queue := queen.replay_destination(dlq_plan_for.to_queue);
+    checked := CASE WHEN plan.if_overtaken = 'replay' OR plan.if_overtaken = 'refuse' AND dry_run
+                    THEN least(cardinality(chosen), 10000) ELSE cardinality(chosen) END;
+    SELECT array_agg(o.id), jsonb_build_object(
+               'count', count(*), 'checked', checked,
+               'sample', coalesce(jsonb_agg(jsonb_build_object(
+                   'dlqId', r.id, 'transactionId', r.transaction_id, 'queue', r.queue, 'partition', r.partition,
+                   'consumerGroup', r.consumer_group, 'later', o.later) ORDER BY o.place) FILTER (WHERE r.id IS NOT NULL), '[]'))
+      INTO overtaken_ids, late
+      FROM (SELECT w.*, row_number() OVER (ORDER BY w.later DESC, w.id) AS place
+              FROM queen.dlq_overtaken(chosen[1:checked], false, plan.to_queue, dlq_plan_for.to_partition) w) o
+      LEFT JOIN LATERAL (SELECT * FROM queen.dead_letter_record d WHERE d.id = o.id AND o.place <= 5 OFFSET 0) r ON true;
+    IF overtaken_ids IS NOT NULL AND plan.if_overtaken = 'skip' THEN
+        -- Grouping stays quick whatever the planner estimates, whereas a join could compare each pair of ids.
+        SELECT coalesce(array_agg(k.id ORDER BY k.n), '{}'), array_agg(k.consumer_group ORDER BY k.n) INTO chosen, groups
+          FROM (SELECT u.id, min(u.n) AS n, min(u.consumer_group) AS consumer_group
+                  FROM (SELECT * FROM ROWS FROM (unnest(chosen), unnest(groups)) WITH ORDINALITY c(id, consumer_group, n)
+                        UNION ALL
+                        SELECT unnest(overtaken_ids), NULL, NULL) u
+                 GROUP BY u.id HAVING count(*) = 1) k;
+    ELSIF overtaken_ids IS NOT NULL AND plan.if_overtaken = 'refuse' AND dry_run IS NOT TRUE THEN
+        RAISE EXCEPTION '% dead letter(s) are overtaken: a replay would come after newer messages of the same key', late -> 'count'
+              USING ERRCODE = 'QN028', HINT = CASE WHEN repair IS NULL
+                    THEN 'Pass if_overtaken => ''skip'' to leave them pending, or if_overtaken => ''replay'' if they may overwrite newer data.'
+                    ELSE 'If it may overwrite newer data, pass if_overtaken => ''replay''. Otherwise discard the dead letter.' END;
+    END IF;
     WITH source AS MATERIALIZED (
         SELECT r.queue, r.consumer_group, count(*) AS n
           FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY 1, 2)
@@ -139,17 +174,6 @@ BEGIN
               FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
              WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
                AND p.expires_at > clock_timestamp()) shared;
-
-    IF dry_run THEN
-        SELECT jsonb_build_object('overtaken', jsonb_build_object(
-                   'count', count(*), 'checked', least(cardinality(chosen), 10000),
-                   'sample', coalesce(jsonb_agg(jsonb_build_object(
-                       'dlqId', r.id, 'transactionId', r.transaction_id, 'queue', r.queue, 'partition', r.partition,
-                       'consumerGroup', r.consumer_group, 'later', o.later) ORDER BY o.place) FILTER (WHERE r.id IS NOT NULL), '[]')))
-          INTO late
-          FROM (SELECT w.*, row_number() OVER (ORDER BY w.later DESC, w.id) AS place FROM queen.dlq_overtaken(chosen[1:10000]) w) o
-          LEFT JOIN queen.dead_letter_record r ON r.id = o.id AND o.place <= 5;
-    END IF;
 
     plan.plan_id := gen_random_uuid();
     plan.tenant := me;
@@ -201,16 +225,18 @@ BEGIN
             'reason', plan.reason, 'remediation', plan.remediation, 'selection', plan.selection, 'planned', plan.planned,
             'toQueue', plan.to_queue, 'toPartition', plan.to_partition, 'rate', plan.rate, 'canary', plan.canary,
             'autoWiden', plan.auto_widen, 'expiresAt', plan.expires_at, 'needsApproval', plan.needs_approval,
-            'digest', plan.digest, 'repairHash', plan.repair_hash, 'heldElsewhere', held, 'replayTo', audience -> 'replayTo'));
+            'digest', plan.digest, 'repairHash', plan.repair_hash, 'heldElsewhere', held, 'replayTo', audience -> 'replayTo',
+            'ifOvertaken', plan.if_overtaken));
     END IF;
     RETURN jsonb_build_object(
         'planId', CASE WHEN NOT coalesce(dry_run, false) THEN plan.plan_id END, 'planned', plan.planned,
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || blocks || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample,
+        'overtaken', late) || audience || blocks;
 END
 $$;
 
-REVOKE ALL ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
+REVOKE ALL ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) TO queen_operator, queen_sidecar;

@@ -14,9 +14,10 @@
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
 --         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
---         "otherGroups", "replayTo", "failedGroups", "canaryRetries"}.
+--         "otherGroups", "replayTo", "failedGroups", "canaryRetries", "ifOvertaken"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
+--         - refused: the dead letter stays pending, for example because it was overtaken after the planning.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
 --           replay.
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
@@ -76,7 +77,7 @@ BEGIN
         'needsApproval', p.needs_approval, 'reason', p.reason, 'remediation', p.remediation, 'selection', p.selection)
         || jsonb_build_object(
         'toQueue', p.to_queue, 'toPartition', p.to_partition, 'maxRecords', p.max_records, 'digest', p.digest,
-        'repairHash', p.repair_hash,
+        'repairHash', p.repair_hash, 'ifOvertaken', coalesce(p.if_overtaken, 'replay'),
         'plannedBy', p.planned_by, 'plannedAt', p.planned_at, 'approvedBy', p.approved_by, 'approvedAt', p.approved_at,
         'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),

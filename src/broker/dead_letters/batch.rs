@@ -1,14 +1,17 @@
 //! Replays one batch of a plan. A batch is short at any rate, because timers wait for the same session, and pushes for its
 //! partitions.
 
+use crate::broker::dead_letters::order::{self, Checked, Scope};
 use crate::broker::dead_letters::replay::{self, Destination, Prepared, Replayed};
 use crate::error::{Error, ErrorKind, Result};
 use crate::pg::process::clock;
 use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter;
+use crate::tables::dead_letters::dead_letter_place::Place;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::replay_item::{self, Outcome};
+use queen_core::replay::overtaken::IfOvertaken;
 use queen_core::replay::replay_plan::{Plan, is_temporary};
 use queen_core::types::Micros;
 
@@ -18,6 +21,8 @@ const MAX_BYTES: usize = 2 << 20;
 const MAX_TIME: Micros = Micros::from_millis(20);
 /// The time does not count for so many, and so many are replayed singly after an error.
 const FEW: usize = 50;
+const OVERTAKEN: &str =
+    "a newer message of its key has overtaken the dead letter since the plan was made; it stays pending for a new plan";
 
 /// Replays up to `count` of the plan's next dead letters, and returns their outcomes. Returns `InvalidKey` if the batch
 /// must be repeated later.
@@ -26,18 +31,18 @@ pub fn replay_next(plan: &Plan, count: i32) -> Result<Vec<Outcome>> {
     let records = dead_letter::lock_all(plan.tenant, &ids);
     let record = |id| records.binary_search_by_key(id, |record| record.id).ok().map(|at| &records[at]);
     let mut letters: Vec<Letter<'_>> = (plan.handled..).zip(ids.iter().map(record)).collect();
-    let to = Destination::of(plan);
-    if let Ok(outcomes) = unless_failing(|| replay_together(&letters, to))? {
+    if let Ok(outcomes) = unless_failing(|| replay_together(plan, &letters))? {
         return Ok(outcomes);
     }
     // Find the one that has failed. All transactions lock partitions in the same order.
     letters.truncate(FEW);
+    let to = Destination::of(plan);
     letters.sort_by_key(|(_, record)| {
         record.map(|r| (to.queue.unwrap_or(&r.queue), to.partition.unwrap_or(&r.partition)))
     });
     let mut outcomes = Vec::new();
     for letter in letters {
-        match unless_failing(|| replay_together(&[letter], to))? {
+        match unless_failing(|| replay_together(plan, &[letter]))? {
             Ok(one) => outcomes.extend(one),
             Err(error) => outcomes.push(outcome(letter.0, "failed", Some(error))),
         }
@@ -60,8 +65,10 @@ fn unless_failing<T>(work: impl FnOnce() -> Result<T>) -> Result<std::result::Re
 }
 
 /// Replays as many of the first `letters` as fit into a batch, with one append for each partition.
-fn replay_together(letters: &[Letter<'_>], to: Destination<'_>) -> Result<Vec<Outcome>> {
+fn replay_together(plan: &Plan, letters: &[Letter<'_>]) -> Result<Vec<Outcome>> {
+    let to = Destination::of(plan);
     to.check()?;
+    let checked = check_order(plan, letters)?;
     let (tables, end) = (Tables::default(), clock::steady() + MAX_TIME);
     let (mut outcomes, mut bytes) = (Vec::new(), 0);
     let mut ready: Vec<(i32, &Record, Prepared<'_>)> = Vec::new();
@@ -73,6 +80,10 @@ fn replay_together(letters: &[Letter<'_>], to: Destination<'_>) -> Result<Vec<Ou
             outcomes.push(outcome(n, "gone", None));
             continue;
         };
+        if checked.overtaken.contains_key(&record.id) {
+            outcomes.push(outcome(n, "refused", Some(OVERTAKEN.to_owned())));
+            continue;
+        }
         match replay::prepare(&tables, record, to, None) {
             Ok(Some(prepared)) => {
                 bytes += prepared.bytes();
@@ -91,9 +102,19 @@ fn replay_together(letters: &[Letter<'_>], to: Destination<'_>) -> Result<Vec<Ou
     replay::append_all(&tables, &mut ready.iter_mut().map(|(.., prepared)| prepared).collect::<Vec<_>>())?;
     // A duplicate stays pending, because the message with its transaction id may be another one.
     let moved = ready.iter().filter(|(.., prepared)| !prepared.replayed.duplicate);
+    checked.confirm(&tables, moved.clone().map(|(_, record, prepared)| (*record, prepared.replayed.offset)))?;
     dead_letter::set_replayed(&moved.map(|(_, record, _)| record.id).collect::<Vec<_>>());
     outcomes.extend(ready.iter().map(|(n, record, prepared)| success(*n, record, &prepared.replayed)));
     Ok(outcomes)
+}
+
+/// A key can get newer messages while the plan waits for its approval, its canary or its rate.
+fn check_order(plan: &Plan, letters: &[Letter<'_>]) -> Result<Checked> {
+    if plan.if_overtaken == IfOvertaken::Replay {
+        return Ok(Checked::default());
+    }
+    let places = letters.iter().filter_map(|&(_, record)| record.map(Place::from)).collect();
+    order::check(plan.tenant, places, Destination::of(plan), Scope::Plan(plan.id))
 }
 
 fn outcome(n: i32, state: &'static str, error: Option<String>) -> Outcome {

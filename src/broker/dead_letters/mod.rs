@@ -1,6 +1,7 @@
 //! Files, shows, deletes and replays dead letters.
 
 mod batch;
+pub mod cancel;
 pub mod delete;
 mod difference;
 pub mod file;

@@ -1,6 +1,6 @@
 //! Moves dead letters: replays them, and deletes their records.
 
-use crate::broker::dead_letters::order;
+use crate::broker::dead_letters::order::{self, Checked, Scope};
 use crate::broker::dead_letters::replay::{Destination, Prepared, append_all, prepare, replay};
 use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::Decisions;
@@ -12,10 +12,10 @@ use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
+use queen_core::replay::overtaken::{self, IfOvertaken};
 use queen_core::types::{DeadLetterId, TenantId};
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::HashSet;
 
 /// A batch ends with the dead letter that reaches one of these limits. They hold for the records that it reads, and again
 /// for the messages that it appends, because a redacted dead letter is smaller than its message.
@@ -34,7 +34,10 @@ pub fn move_one(tenant: TenantId, dlq_id: DeadLetterId, to: Destination<'_>) -> 
     }
     close(vec![(&record, replayed.lineage(&record))])?;
     let mut answer = replayed.json(&record, "moved");
-    order::report(warning, &mut answer);
+    if let Some(warning) = warning {
+        report::warning!("{warning}");
+        answer["warning"] = warning.into();
+    }
     gaps::tell_in(&mut answer, replayed.warnings(&record, None));
     Ok(answer)
 }
@@ -52,12 +55,22 @@ pub struct Counts {
 }
 
 /// Moves the pending dead letters that match a plan's filter back into their partitions.
-pub fn move_all(tenant: TenantId, filter: &Value) -> Result<Counts> {
+pub fn move_all(tenant: TenantId, filter: &Value, if_overtaken: IfOvertaken) -> Result<Counts> {
     operate::require_for_filter(filter)?;
-    let (ids, sizes): (Vec<_>, Vec<_>) =
-        dead_letter_place::lock_in_order(tenant, &filter.to_string()).into_iter().unzip();
-    let overtaken = order::overtaken(tenant, &ids)?.into_iter().map(|(id, _)| id).collect();
-    let mut mover = Mover { tenant, overtaken, counts: Counts::default(), decisions: Decisions::default() };
+    let mut selected = dead_letter_place::lock_in_order(tenant, &filter.to_string());
+    let places = dead_letter_place::of(&selected.iter().map(|&(id, _)| id).collect::<Vec<_>>());
+    let checked = order::check(tenant, places, Destination::ORIGINAL, Scope::Keys)?;
+    match if_overtaken {
+        IfOvertaken::Refuse if !checked.overtaken.is_empty() => {
+            return Err(overtaken::refusal(checked.overtaken.len()));
+        }
+        IfOvertaken::Skip => selected.retain(|(id, _)| !checked.overtaken.contains_key(id)),
+        IfOvertaken::Refuse | IfOvertaken::Replay => {}
+    }
+    let (ids, sizes): (Vec<_>, Vec<_>) = selected.into_iter().unzip();
+    let counts = Counts { overtaken: checked.overtaken.len() as i64, ..Counts::default() };
+    let checked = (if_overtaken != IfOvertaken::Replay).then_some(checked);
+    let mut mover = Mover { tenant, checked, counts, decisions: Decisions::default() };
     let (mut start, mut bytes, memory) = (0, 0, TemporaryContext::new());
     for (end, size) in (1..).zip(sizes) {
         bytes += size;
@@ -67,12 +80,6 @@ pub fn move_all(tenant: TenantId, filter: &Value) -> Result<Counts> {
         }
     }
     let Mover { mut counts, decisions, .. } = mover;
-    if counts.overtaken > 0 {
-        let count = counts.overtaken;
-        report::warning!(
-            "{count} replay(s) are out of order: their group has already handled newer messages of the same key"
-        );
-    }
     counts.warnings = decisions.warnings();
     gaps::tell(&counts.warnings);
     Ok(counts)
@@ -80,7 +87,8 @@ pub fn move_all(tenant: TenantId, filter: &Value) -> Result<Counts> {
 
 struct Mover {
     tenant: TenantId,
-    overtaken: HashSet<DeadLetterId>,
+    /// `None` if the caller does without order.
+    checked: Option<Checked>,
     counts: Counts,
     decisions: Decisions,
 }
@@ -100,14 +108,13 @@ impl Mover {
 
     /// Takes records until their messages fill a batch, and moves them with one append for each partition.
     fn move_first<'r>(&mut self, records: &mut impl Iterator<Item = &'r Record>) -> Result<()> {
-        let to = Destination { queue: None, partition: None, group_queues: None };
         let tables = Tables::default();
         let (mut ready, mut bytes): (Vec<(&Record, Prepared<'_>)>, _) = (Vec::new(), 0);
         while bytes < BATCH_BYTES
             && let Some(record) = records.next()
         {
             interrupts::check();
-            let Some(prepared) = prepare(&tables, record, to, None)? else {
+            let Some(prepared) = prepare(&tables, record, Destination::ORIGINAL, None)? else {
                 self.counts.redacted += 1;
                 continue;
             };
@@ -116,11 +123,13 @@ impl Mover {
         }
         append_all(&tables, &mut ready.iter_mut().map(|(_, prepared)| prepared).collect::<Vec<_>>())?;
         self.counts.duplicate += ready.extract_if(.., |(_, prepared)| prepared.replayed.duplicate).count() as i64;
+        if let Some(checked) = &self.checked {
+            checked.confirm(&tables, ready.iter().map(|(record, prepared)| (*record, prepared.replayed.offset)))?;
+        }
         close(ready.iter().map(|(record, prepared)| (*record, prepared.replayed.lineage(record))).collect())?;
         for (record, prepared) in ready {
             prepared.replayed.add_to(&tables, &mut self.decisions, record, None);
             self.counts.moved += 1;
-            self.counts.overtaken += i64::from(self.overtaken.contains(&record.id));
         }
         Ok(())
     }

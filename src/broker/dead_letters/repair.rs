@@ -1,13 +1,13 @@
 //! Replays a dead letter with a corrected payload. A replay plan keeps that payload, so that the approver can read it
 //! and nobody has to enter it again. The plan's digest covers the hash of the payload, which each reader checks.
 
-use crate::broker::dead_letters::order;
+use crate::broker::dead_letters::order::{self, Checked, Scope};
 use crate::broker::dead_letters::plan::no_such_plan;
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::broker::groups::gaps;
 use crate::broker::storage::encryption::Opener;
-use crate::error::{ErrorKind, Result, error};
+use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
@@ -19,6 +19,7 @@ use crate::tables::groups::{event_type, subscription};
 use crate::tables::queues::queue;
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::payload::{check_json, indent};
+use queen_core::replay::overtaken::IfOvertaken;
 use queen_core::replay::replay_plan::{Plan, State, Step};
 use queen_core::secrets::redact::payload_hash;
 use queen_core::types::{DeadLetterId, PlanId};
@@ -62,8 +63,15 @@ pub fn check_type(tables: &Tables, record: &Record, payload: &str, to_queue: Opt
     ))
 }
 
-/// Replays a dead letter with this payload, and completes the plan in which that was approved, if there is one.
-pub fn repair(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
+/// Replays a dead letter with this payload, and completes the plan in which that was approved, if there is one. Then the
+/// plan decides about the order, as it was approved.
+pub fn repair(
+    dlq_id: DeadLetterId,
+    payload: &str,
+    reason: &str,
+    to: Destination<'_>,
+    if_overtaken: IfOvertaken,
+) -> Result<Value> {
     let (tenant, hash) = (settings::tenant()?, payload_hash(payload.as_bytes()));
     // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
     let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash), None)
@@ -71,7 +79,7 @@ pub fn repair(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination
         .filter(|plan| plan.state == State::Approved);
     plan.as_mut().map(complete).transpose()?;
     let to = Destination { group_queues: plan.as_ref().map(|plan| &plan.group_queues[..]), ..to };
-    push(dlq_id, payload, reason, to, plan.as_ref())
+    push(dlq_id, payload, reason, to, plan.as_ref().map_or(if_overtaken, |plan| plan.if_overtaken), plan.as_ref())
 }
 
 /// Replays the dead letter of a plan with the plan's payload, reason and destination.
@@ -98,7 +106,7 @@ pub fn send_planned(plan_id: PlanId) -> Result<Value> {
     check_payload(&payload)?;
     let to = Destination::of(&plan);
     to.check()?;
-    push(dlq_id, &payload, &planned.reason, to, Some(&plan))
+    push(dlq_id, &payload, &planned.reason, to, plan.if_overtaken, Some(&plan))
 }
 
 /// Checks that a locked plan may repair its dead letter, and ends it in memory.
@@ -107,16 +115,30 @@ fn complete(plan: &mut Plan) -> Result<()> {
     plan.apply(Step::Repair, &settings::actor()?, clock::now(), || replay_plan::contents(plan_id))
 }
 
-fn push(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>, plan: Option<&Plan>) -> Result<Value> {
+fn push(
+    dlq_id: DeadLetterId,
+    payload: &str,
+    reason: &str,
+    to: Destination<'_>,
+    if_overtaken: IfOvertaken,
+    plan: Option<&Plan>,
+) -> Result<Value> {
     let actor = settings::actor()?;
     let Some(record) = dead_letter::lock(settings::tenant()?, dlq_id) else {
         let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
         return Err(error(ErrorKind::DeadLetterNotFound, message));
     };
     check_type(&Tables::default(), &record, payload, to.queue)?;
-    let warning = order::warning(&record, to)?;
+    let checked = match if_overtaken {
+        IfOvertaken::Replay => Checked::default(),
+        _ => order::check(record.tenant, vec![(&record).into()], to, Scope::Keys)?,
+    };
+    if !checked.overtaken.is_empty() {
+        return Err(overtaken(plan));
+    }
     let replayed = replay_and_keep(&record, to, Some(payload))?
         .ok_or_else(|| error(ErrorKind::Internal, "the repaired message was not appended"))?;
+    checked.confirm(&Tables::default(), [(&record, replayed.offset)].into_iter()).map_err(|_| overtaken(plan))?;
     let mut detail = replayed.lineage(&record);
     detail["reason"] = reason.into();
     detail["originalPayloadHash"] = record.payload_hash.as_deref().into();
@@ -130,9 +152,16 @@ fn push(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>, 
     }
     let mut result = replayed.json(&record, "repaired");
     result["partitionId"] = id::format(replayed.partition_id).into();
-    order::report(warning, &mut result);
     gaps::tell_in(&mut result, replayed.warnings(&record, Some(payload)));
     Ok(result)
+}
+
+fn overtaken(plan: Option<&Plan>) -> Error {
+    let message = "the dead letter is overtaken: its repair would come after newer messages of the same key";
+    error(ErrorKind::Overtaken, message).with_hint(match plan {
+        Some(_) => "If it may overwrite newer data, cancel the plan, and make a new one with if_overtaken => 'replay'.",
+        None => "If it may overwrite newer data, pass if_overtaken => 'replay'. Otherwise discard the dead letter.",
+    })
 }
 
 /// Returns a corrected payload as its plan stores it, or `None` if it must be encrypted and no key can be used.

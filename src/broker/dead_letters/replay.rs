@@ -53,6 +53,8 @@ pub struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
+    pub const ORIGINAL: Self = Self { queue: None, partition: None, group_queues: None };
+
     pub fn of(plan: &'a Plan) -> Self {
         Self {
             queue: plan.to_queue.as_deref(),

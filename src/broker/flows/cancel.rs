@@ -1,5 +1,6 @@
 //! Cancels a flow whole: its last job, its members for all their groups, and the flows among them.
 
+use crate::broker::dead_letters;
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
 use crate::pg::process::interrupts;
@@ -114,13 +115,13 @@ impl Cancellation<'_> {
         let (tables, tenant, actor) = (self.tables, self.tenant, settings::actor()?);
         self.jobs.keys().try_for_each(|(queue, _)| rights::require_for_flow(queue))?;
         let mut offsets = BTreeMap::new();
-        for ((queue, group), ids) in std::mem::take(&mut self.jobs) {
+        let jobs = std::mem::take(&mut self.jobs);
+        for ((queue, group), ids) in &jobs {
             self.shared.retain(|id| !ids.contains(id));
             // Timers come first, so that one that fires meanwhile is found in its partition.
-            self.tally.changed += timer_selection::cancel(&queue, &Vec::from_iter(ids.iter().copied()));
+            self.tally.changed += timer_selection::cancel(queue, &Vec::from_iter(ids.iter().copied()));
             self.tally.leave(Reason::Busy, flow::not_stored_yet(ids.iter().copied()).len());
-            self.tally.leave(Reason::Dead, message_fate::open_dead_letters(ids.iter().copied()));
-            self.find_unsettled(&queue, group.as_deref(), &ids, &mut offsets)?;
+            self.find_unsettled(queue, group.as_deref(), ids, &mut offsets)?;
         }
         self.tally.leave(Reason::Duplicate, self.shared.len());
         for ((gid, pid), offsets) in offsets {
@@ -134,7 +135,23 @@ impl Cancellation<'_> {
                 offsets.len().saturating_sub(changed),
             );
         }
+        // Dead letters come last, so that a member that fails meanwhile is found here.
+        for ((queue, group), ids) in &jobs {
+            self.discard_dead(queue, group.as_deref(), ids)?;
+        }
         Ok(self.tally)
+    }
+
+    fn discard_dead(&mut self, name: &str, group: Option<&str>, ids: &BTreeSet<MessageId>) -> Result<()> {
+        let dead = message_fate::open_dead_letters(self.tenant, name, group, ids.iter().copied());
+        if queue::find(self.tables, self.tenant, name)?.is_some_and(|queue| queue.options.require_discard_approval) {
+            self.tally.leave(Reason::Dead, dead.len());
+        } else {
+            let discarded = dead_letters::cancel::discard(self.tables, &dead)?;
+            self.tally.changed += discarded;
+            self.tally.leave(Reason::Busy, dead.len() - discarded);
+        }
+        Ok(())
     }
 
     /// Adds the offsets of the messages to those of their groups and partitions.

@@ -41,11 +41,15 @@ impl<'a> Consumer<'a> {
         Substitutes { tables: self.tables, group: self.group, pid: self.partition.pid }
     }
 
+    /// Returns `false` for the partitions of the messages that were pushed without a key.
+    pub fn has_key(&self) -> bool {
+        self.partition.name != DEFAULT_PARTITION && !priority::is_reserved(&self.partition.name)
+    }
+
     /// Returns what a final failure means now. A parallel position that still drains blocks nothing, whatever this says.
     pub fn followers_of_dead_letter(&self) -> Followers {
-        let has_key = self.partition.name != DEFAULT_PARTITION && !priority::is_reserved(&self.partition.name);
         let blocks = |group: &Subscription| group.blocks_on_dead_letter() && !Consumer { group, ..*self }.may_share();
-        if has_key && self.is_still(blocks) { Followers::Wait } else { Followers::GoOn }
+        if self.has_key() && self.is_still(blocks) { Followers::Wait } else { Followers::GoOn }
     }
 
     /// Makes the messages behind a locked cursor wait for a dead letter. They will come as if they were new.

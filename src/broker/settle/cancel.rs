@@ -1,6 +1,7 @@
 //! Cancels single messages for a consumer group.
 
 use super::parallel;
+use crate::broker::dead_letters;
 use crate::broker::groups::subscribe;
 use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::Consumer;
@@ -36,7 +37,7 @@ pub enum CancelResult {
     Running,
     /// A transaction that is still open has popped the message, so [`cancel`] has changed nothing.
     InOpenTransaction,
-    /// The consumer group has already completed or skipped the message, or the message has failed for the last time.
+    /// The consumer group has already completed or skipped the message, or its dead letter is closed.
     Done,
     Unknown,
 }
@@ -128,7 +129,11 @@ fn cancel_message(
         }
         dlq_event::note("message_cancelled", None, Some(queue), &detail);
     }
-    Ok(result)
+    // A dead letter outlives its message, and after a seek that can be unsettled again.
+    let was_dead = !was_scheduled
+        && result != CancelResult::InOpenTransaction
+        && dead_letters::cancel::of_message(tables, tenant, queue, message_id, group)?;
+    Ok(if was_dead && result != CancelResult::Running { CancelResult::Cancelled } else { result })
 }
 
 /// Settles the message at `offset`. Waits for a transaction that cancels or acknowledges it or one of its neighbours, but

@@ -22,6 +22,7 @@ use queen_core::delivery::ack::{AckResult, Settlement, Status};
 use queen_core::delivery::parallel::without;
 use queen_core::id::LeaseKind;
 use queen_core::names;
+use queen_core::replay::overtaken::REPORTED_LATE;
 use queen_core::types::{LeaseId, Offset, TenantId, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -125,7 +126,7 @@ fn accept(consumer: &Consumer<'_>, passed: &Passed, at: Offset, ack: &Ack<'_>, s
     let failed = Delivery { attempts: passed.attempts, ..Delivery::new(gid, pid, now, at, at) };
     let error = ack.error.or(Some("not completed, but a later message of its batch was acknowledged first"));
     let mut report = failure::describe(&failed, &Ack { error, ..*ack }, Followers::GoOn, now);
-    report.reason = "reported_late".into();
+    report.reason = REPORTED_LATE.into();
     failure::file_as(consumer, &report, span)?;
     Ok(AckResult { success: true, dlq: true, ..AckResult::default() })
 }

@@ -8,6 +8,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dead_letter_record::{AT_OFFSET, CONSUMER_GROUP};
 use pgrx::datum::Uuid;
 use queen_core::id;
+use queen_core::replay::overtaken::REPORTED_LATE;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
 use queen_core::types::{DeadLetterId, MessageId, Offset, PartitionId, TenantId};
@@ -19,6 +20,7 @@ pub struct Place {
     pub offset: Offset,
     pub message_id: MessageId,
     pub may_be_replay: bool,
+    pub is_reported_late: bool,
 }
 
 impl From<&Record> for Place {
@@ -30,15 +32,16 @@ impl From<&Record> for Place {
             offset: record.offset,
             message_id: record.message_id,
             may_be_replay: has_replay_prefix(&record.transaction_id),
+            is_reported_late: record.reason == REPORTED_LATE,
         }
     }
 }
 
-/// Returns the places of these dead letters, sorted by partition and group.
+/// Returns the places of these dead letters.
 pub fn of(ids: &[DeadLetterId]) -> Vec<Place> {
     let statement = "SELECT r.* FROM unnest($1) i (id) CROSS JOIN LATERAL ( \
-            SELECT id, partition_id, consumer_group, at_offset, message_id, transaction_id \
-              FROM queen.dead_letter_record WHERE id = i.id OFFSET 0) r ORDER BY 2, 3";
+            SELECT id, partition_id, consumer_group, at_offset, message_id, transaction_id, reason \
+              FROM queen.dead_letter_record WHERE id = i.id OFFSET 0) r";
     let ids: Vec<Uuid> = ids.iter().copied().map(uuid).collect();
     spi::select("reading dead letters", statement, &[ids.into()], |row| {
         Ok(Place {
@@ -48,6 +51,7 @@ pub fn of(ids: &[DeadLetterId]) -> Vec<Place> {
             offset: spi::read_int8(&row[4])?.unwrap_or_default(),
             message_id: read_id(&row[5])?.unwrap_or_default(),
             may_be_replay: has_replay_prefix(&row[6].value::<String>()?.unwrap_or_default()),
+            is_reported_late: row[7].value()? == Some(REPORTED_LATE),
         })
     })
 }

@@ -35,6 +35,15 @@ pub fn next(plan: &Plan, count: i32, max_bytes: usize) -> Vec<DeadLetterId> {
     })
 }
 
+/// Returns the group of a dead letter, if the plan has that.
+pub fn group_in_plan(plan_id: PlanId, dlq_id: DeadLetterId) -> Option<String> {
+    // `OFFSET 0` keeps the planner from reading all items of the plan.
+    let statement =
+        "SELECT consumer_group FROM (SELECT * FROM queen.replay_item WHERE dlq_id = $2 OFFSET 0) i WHERE plan_id = $1";
+    let args = [uuid(plan_id).into(), uuid(dlq_id).into()];
+    spi::query("reading an item of a replay plan", statement, &args, |row| row[1].value()).pop()?
+}
+
 /// Returns the ids of the partitions with a message of a canary whose plan has not ended.
 pub fn partitions_of_open_canaries() -> HashSet<PartitionId> {
     let statement = "SELECT DISTINCT i.to_partition_id FROM queen.replay_plan p \

@@ -5,6 +5,7 @@ use crate::pg::calls::spi::{self, read_id, read_time, time, uuid};
 use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;
+use queen_core::replay::overtaken::IfOvertaken;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
 use queen_core::types::{DeadLetterId, PlanId, TenantId, Timestamp};
 use serde_json::Value;
@@ -25,6 +26,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
         group_queues: row["group_queues"].value()?.unwrap_or_default(),
+        if_overtaken: IfOvertaken::of_plan(row["if_overtaken"].value()?),
         // If a newer version of queen has given a replay plan a state that this version does not know, treat the plan
         // as expired, which keeps it from replaying anything.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),

@@ -9,7 +9,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, MessageId, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
+use queen_core::types::{DeadLetterId, GroupNo, MessageId, Offset, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
@@ -148,12 +148,22 @@ pub fn all_replays(tenant: TenantId, message_id: MessageId) -> Vec<(String, Mess
     found.into_iter().filter_map(|(queue, id)| Some((queue, id::parse_canonical(&id)?))).collect()
 }
 
-/// Counts the dead letters of these messages that can still be replayed.
-pub fn open_dead_letters(ids: impl Iterator<Item = MessageId>) -> usize {
-    let statement = "SELECT count(*) FROM unnest(string_to_array($1, ',')::uuid[]) m(id), \
-        LATERAL (SELECT status FROM queen.dead_letter_record WHERE message_id = m.id OFFSET 0) r WHERE r.status IN ('pending', 'approved')";
+/// Returns the dead letters of these messages that can still be replayed, for one group or all.
+pub fn open_dead_letters(
+    tenant: TenantId,
+    queue: &str,
+    group: Option<&str>,
+    ids: impl Iterator<Item = MessageId>,
+) -> Vec<DeadLetterId> {
+    let statement = format!(
+        "SELECT string_agg(r.id::text, ',') FROM unnest(string_to_array($3, ',')::uuid[]) m(id), \
+         LATERAL (SELECT * FROM queen.dead_letter_record WHERE message_id = m.id OFFSET 0) r \
+         WHERE {IS_OF_QUEUE} AND $4 IN (consumer_group, '') AND status IN ('pending', 'approved')"
+    );
     let ids = ids.map(id::format).collect::<Vec<_>>().join(",");
-    spi::first_row_now("reading dead letters", statement, &[&ids]).and_then(|[count]| number(count)).unwrap_or(0)
+    let args = [&*id::format(tenant), queue, &ids, group.unwrap_or_default()];
+    let [found] = spi::first_row_now("reading dead letters", &statement, &args).unwrap_or_default();
+    found.unwrap_or_default().split(',').flat_map(uuid::Uuid::try_parse).map(DeadLetterId::from).collect()
 }
 
 /// Returns the message of which this one is a replay.

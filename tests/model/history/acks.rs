@@ -457,8 +457,11 @@ impl History {
         let is_leased = progress.lease.map_or(Answer::No, |lease| self.is_live(&place, offset, &lease));
         // After waiting for a transaction, a cancel must take effect.
         let is_in_open_pop = self.is_changed_by_others(&place, offset);
+        let dead_key = (place.partition_id.clone(), offset, group);
+        let is_dead = state.dead_letters.get(&dead_key).is_some_and(|dead_letter| dead_letter.status == "pending");
         let is_right = match result.text() {
-            "done" => progress.is_settled,
+            "done" => progress.is_settled && !is_dead,
+            "cancelled" if is_dead && progress.is_settled => true,
             "running" if is_in_open_pop => return,
             "running" => is_leased.is_possible() && state.is_parallel(&place),
             "cancelled" => !progress.is_settled && !is_leased.is_sure() && state.is_parallel(&place),
@@ -469,6 +472,12 @@ impl History {
             self.end_as(&place, offset, [Outcome::Cancelled]);
             self.write_progress(&place, offset, Progress::settled());
         }
+        // An earlier id also leads through the dead letters of the messages before this one.
+        self.discard_cancelled(|key, dead_letter| match *key == dead_key {
+            true => Answer::Yes,
+            false if dead_letter.message.id == id && key.2 == group => Answer::Maybe,
+            false => Answer::No,
+        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! Dead letters: how they arise, and their replay or removal.
 
 use super::History;
+use super::overtaken::insisting;
 use crate::connection::Json;
 use crate::reference::duplicates::Push;
 use crate::reference::{DeadLetter, DeadLetterKey, Place, State};
@@ -87,7 +88,13 @@ impl History {
             format!("SELECT queen.dlq_move_v1('{id}', {target})")
         };
         let needs_approval = self.state().options(dead_letter.queue).is_on("requireApproval");
-        let Ok(result) = self.try_call(&sql, if needs_approval { &["QN022"] } else { &[] }) else { return };
+        let errors: &[&str] = if needs_approval { &["QN022"] } else { &[] };
+        let result = match is_repair {
+            true if self.random.once_in(2) => self.try_call(&insisting(&sql), errors),
+            true => self.call_to_replay(&sql, &[(key.clone(), push.clone())], errors),
+            false => self.try_call(&sql, errors),
+        };
+        let Ok(result) = result else { return };
         ensure!(!needs_approval, "a dead letter is replayed without approval");
         if result["result"] == "moved" || result["result"] == "repaired" {
             self.store_replays(vec![(key, push)], is_repair.then_some("replayed"));
@@ -132,7 +139,9 @@ impl History {
         let connection = self.session().connection.clone();
         connection.read("SET queen.actor = 'ada'");
         let sql = format!("SELECT queen.dlq_plan('why', 'how', '{{{}}}', rate => 1000, canary => 1)", ids.join(","));
-        let plan = self.call(&sql).expect("nothing to wait for");
+        let replays: Vec<_> =
+            planned.iter().map(|(id, key, dead_letter)| (key.clone(), replay(id, dead_letter))).collect();
+        let plan = self.call_to_plan(&sql, &replays).expect("nothing to wait for");
         connection.read("SET queen.actor = 'bob'");
         let advance = |history: &mut Self, function: &str| {
             let status = history.call(&format!("SELECT queen.{function}('{}') ->> 'state'", plan["planId"].text()));
@@ -179,8 +188,8 @@ impl History {
         let connection = self.session().connection.clone();
         connection.read("SET queen.actor = 'ada'");
         let target = format!("to_queue => '{}', to_partition => '{}'", push.queue, push.partition);
-        let plan =
-            self.call(&format!("SELECT queen.dlq_plan('why', 'how', '{{{id}}}', repair => '{payload}', {target})"));
+        let sql = format!("SELECT queen.dlq_plan('why', 'how', '{{{id}}}', repair => '{payload}', {target})");
+        let plan = self.call_to_plan(&sql, &[(key.clone(), push.clone())]);
         let plan = plan.expect("nothing to wait for")["planId"].text().to_owned();
         connection.read("SET queen.actor = 'bob'");
         let kept = format!("SELECT coalesce(repaired = '{payload}', false) FROM queen.dlq_plan_repair('{plan}')");
@@ -194,6 +203,25 @@ impl History {
         self.store_replays(vec![(key, push)], Some("replayed"));
         ensure!(self.call(&kept).is_some_and(|same| !same.is_true()), "an ended plan keeps its payload");
         connection.read("RESET queen.actor");
+    }
+
+    /// Follows a cancel, which discards the open dead letters of its jobs. `is_cancelled` says whether one must or may be among them.
+    pub(super) fn discard_cancelled(&mut self, is_cancelled: impl Fn(&DeadLetterKey, &DeadLetter) -> Answer) {
+        let query = r#"SELECT partition_id, "offset", consumer_group FROM queen.dlq(max_rows => 1000)"#;
+        let open = self.session().connection.read_rows(query);
+        for (key, dead_letter) in self.state().dead_letters.iter().filter(|(_, one)| one.status == "pending") {
+            let is_discarded = !open
+                .iter()
+                .any(|row| row["partition_id"] == *key.0 && row["offset"] == key.1 && row["consumer_group"] == key.2);
+            ensure!(
+                is_cancelled(key, dead_letter).allows(is_discarded),
+                "lost: whether a cancel has discarded the dead letter {key:?}: {is_discarded}"
+            );
+            if is_discarded {
+                self.note_decision(key, None);
+                self.set_status(key, Some("discarded"));
+            }
+        }
     }
 
     pub(super) fn remove_dead_letters(&mut self, kind: Removal) {

@@ -22,6 +22,7 @@ mod leases;
 mod outages;
 mod outcomes;
 mod overlap;
+mod overtaken;
 mod pops;
 mod pushes;
 mod queues;

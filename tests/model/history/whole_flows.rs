@@ -2,9 +2,10 @@
 
 use super::History;
 use crate::connection::Json;
-use crate::reference::State;
 use crate::reference::outcomes::{Flow, Member, Outcome};
 use crate::reference::position::Progress;
+use crate::reference::{Message, State};
+use crate::time::Answer;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -87,6 +88,16 @@ impl History {
                 }
             }
         }
+        self.discard_cancelled(|key, dead_letter| {
+            let Message { number, id, .. } = &*dead_letter.message;
+            if [None, Some(key.2)].iter().any(|&group| owed.contains(&(*number, id, group))) {
+                Answer::Yes
+            } else if family.contains(id) || dead_letter.message.is_replay() {
+                Answer::Maybe
+            } else {
+                Answer::No
+            }
+        });
     }
 }
 

@@ -90,7 +90,10 @@ impl Play {
                        EXCEPTION WHEN SQLSTATE 'QN002' THEN END $$"#
                 ));
                 let payload = self.new_repair(key);
-                let answer = self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected')"));
+                // The repair of a blocking dead letter keeps its place, and so needs no decision.
+                let decision = if is_blocking { "refuse" } else { "replay" };
+                let answer =
+                    self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected', if_overtaken => '{decision}')"));
                 let has_rebuild = name == LEDGER && self.groups.contains_key(EARLY_REBUILD);
                 ensure!(
                     answer["warnings"].to_string().contains("is a rebuild") == has_rebuild,

@@ -75,11 +75,11 @@ INSERT INTO placeholder SELECT 'waiting_message', message_id FROM queen.messages
 -- Another person asks, so that the cases can approve.
 SET LOCAL queen.actor = 'planner';
 INSERT INTO placeholder
-SELECT 'plan', queen.dlq_plan('outage', 'restart', array_agg(id), canary => 1) ->> 'planId'
+SELECT 'plan', queen.dlq_plan('outage', 'restart', array_agg(id), canary => 1, if_overtaken => 'replay') ->> 'planId'
   FROM queen.dlq('orders') WHERE partition <> 'new-1';
 INSERT INTO placeholder
 SELECT unnest('{repair_plan, discard_request}'::text[]),
-       unnest(ARRAY[queen.dlq_plan('typo', 'corrected', ARRAY[id], repair => '{"type": "Placed"}') ->> 'planId',
+       unnest(ARRAY[queen.dlq_plan('typo', 'corrected', ARRAY[id], repair => '{"type": "Placed"}', if_overtaken => 'replay') ->> 'planId',
                     queen.dlq_request_discard(ARRAY[id], 'test', 'a test') ->> 'requestId'])
   FROM queen.dlq('orders') WHERE partition = 'new-1';
 

@@ -203,3 +203,14 @@ async fn a_definer_hands_over_its_cursor_and_nothing_else() {
         scene.refused("SELECT opened(); FETCH c").await;
     }
 }
+
+#[tokio::test]
+async fn the_permission_to_push_cancels_a_dead_letter() {
+    let scene = Scene::new().await;
+    scene.admin("SELECT queen.grant('push', 'q', '<role>')").await;
+    let id = scene.allowed("SELECT message_id FROM queen.push('q', '1')").await;
+    scene.admin("SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('q')").await;
+    assert_eq!(scene.allowed(&format!("SELECT queen.cancel('q', '{id}')")).await, "cancelled");
+    scene.admin("SELECT queen.dlq_move_all('q')").await;
+    assert_eq!(scene.allowed(&format!("SELECT queen.job_state('q', '{id}')")).await, "dead");
+}

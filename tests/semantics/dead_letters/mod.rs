@@ -3,6 +3,7 @@
 mod blocked_key_reports;
 mod blocked_views;
 mod canary_retries;
+mod cancelled;
 mod causes;
 mod classify;
 mod decide;
@@ -25,6 +26,7 @@ mod numeric_keys;
 mod one_key;
 mod opaque_payloads;
 mod order;
+mod overtaken;
 mod plan_records;
 pub mod planned_repair;
 pub mod plans;

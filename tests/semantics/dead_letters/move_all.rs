@@ -46,12 +46,13 @@ async fn effect(audience: &str, call: &str) -> (Value, Vec<String>) {
 #[tokio::test]
 async fn the_counts_the_audit_log_and_the_deliveries_are_those_of_single_moves() {
     for audience in ["group", "all"] {
-        let (counts, together) = effect(audience, "SELECT queen.dlq_move_all('q')").await;
+        let (counts, together) = effect(audience, "SELECT queen.dlq_move_all('q', if_overtaken => 'replay')").await;
         let (results, singly) = effect(audience, MOVE_EACH).await;
         for result in ["moved", "duplicate", "redacted"] {
             assert!(counts[result] == results[result], "{counts} against {results}");
         }
-        assert_eq!((&counts["gone"], &counts["overtaken"]), (&0.into(), &2.into()), "{counts}");
+        // Two are behind a handled message, and three behind the waiting twin.
+        assert_eq!((&counts["gone"], &counts["overtaken"]), (&0.into(), &5.into()), "{counts}");
         assert_eq!(together.len(), singly.len());
         together.iter().zip(&singly).for_each(|(one, other)| assert_eq!(one, other));
     }

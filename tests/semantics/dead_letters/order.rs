@@ -5,7 +5,7 @@ use crate::support::Db;
 use serde_json::json;
 
 /// Pops each message of partition `p` as group `g`. Files those with these ids as dead letters, and completes the others.
-async fn consume(db: &Db, dead: &[&str]) {
+pub async fn consume(db: &Db, dead: &[&str]) {
     loop {
         let batch = db.pop("'q', 'g', partition => 'p', batch => 1, subscription_mode => 'all'").await;
         if batch.ids.is_empty() {
@@ -34,7 +34,7 @@ async fn dry_run_counts_dead_letters_with_later_processed_messages() {
     // Message c is a dead letter too, so only b and d were processed after a. No message follows e.
     assert_eq!(overtaken(&db).await, json!({"count": 2, "sample": {"a": 2, "c": 1}}));
     db.push_to("q", "p", "f").await;
-    assert_eq!(overtaken(&db).await["count"], 2, "f waits");
+    assert_eq!(overtaken(&db).await["count"], 3, "f would come before the replay of e");
     consume(&db, &[]).await;
     assert_eq!(overtaken(&db).await, json!({"count": 3, "sample": {"a": 3, "c": 2, "e": 1}}));
 
@@ -74,7 +74,7 @@ async fn parallel_partitions_have_no_order() {
 }
 
 /// Settles the next messages of partition `p` with these statuses.
-async fn settle(db: &Db, group: &str, statuses: &str) {
+pub async fn settle(db: &Db, group: &str, statuses: &str) {
     for status in statuses.split(' ') {
         let batch = db.pop(&format!("'q', '{group}', partition => 'p', batch => 1, subscription_mode => 'all'")).await;
         assert!(db.ack(&batch, &batch.ids, status).await.starts_with("ok"));
@@ -82,7 +82,7 @@ async fn settle(db: &Db, group: &str, statuses: &str) {
 }
 
 /// The group `g` has failed at a, b and c.
-async fn outage() -> Db {
+pub async fn outage() -> Db {
     let db = Db::new().await;
     db.push_to("q", "p", "a b c").await;
     settle(&db, "g", "dlq dlq dlq").await;
@@ -99,7 +99,7 @@ async fn warning_of(db: &Db, call: &str, id: &str) -> String {
     .await
 }
 
-async fn waiting(db: &Db) -> String {
+pub async fn waiting(db: &Db) -> String {
     db.rows(&format!("SELECT string_agg({ORIGINAL}, ' ') FROM queen.pop('q', 'g', partition => 'p', batch => 100)"))
         .await
 }
@@ -153,7 +153,12 @@ async fn replays_of_releases_keep_their_first_place_whatever_is_left_of_the_orig
             db.run("SELECT queen.maintain()").await;
             assert_eq!(db.rows("SELECT count(*) FROM queen.segment").await, "0");
         }
-        assert_eq!(db.rows("SELECT queen.dlq_move_all('q') -> 'moved'").await, "3");
+        // Without its offset, a deleted original counts as a message that was handled.
+        let decision = if is_deleted { "replay" } else { "refuse" };
+        assert_eq!(
+            db.rows(&format!("SELECT queen.dlq_move_all('q', if_overtaken => '{decision}') -> 'moved'")).await,
+            "3"
+        );
         assert_eq!(waiting(&db).await, "a b c", "{call}");
     }
 }
@@ -195,16 +200,12 @@ async fn an_ignored_event_and_the_replay_of_another_group_overtake_nothing() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn moves_and_repairs_warn_if_a_newer_message_was_handled() {
+async fn a_single_move_warns_if_a_newer_message_was_handled() {
     let db = outage().await;
     assert_eq!(warning_of(&db, "dlq_move_v1(id)", "c").await, "none");
     settle(&db, "g", "completed").await;
     assert_eq!(overtaken(&db).await, json!({"count": 2, "sample": {"a": 1, "b": 1}}));
-    for (call, id) in [("dlq_move_v1(id)", "a"), ("dlq_repair(id, '1', 'r')", "b")] {
-        assert!(warning_of(&db, call, id).await.contains("already handled newer messages"), "{call}");
-    }
-    settle(&db, "g", "dlq dlq").await;
-    assert!(db.notices("SELECT queen.dlq_move_all('q')").contains("WARNING:  2 replay(s) are out of order"));
+    assert!(warning_of(&db, "dlq_move_v1(id)", "a").await.contains("already handled newer messages"));
 }
 
 #[queen_tests::on_ordered_engine]

@@ -357,7 +357,7 @@ async fn parked_flows_are_left_alone_until_their_members_can_end() {
 }
 
 #[tokio::test]
-async fn a_chain_shows_its_stop_at_its_end_and_its_cancel_names_the_dead_letter() {
+async fn a_chain_shows_its_stop_at_its_end_and_its_cancel_discards_the_dead_letter() {
     let db = Db::new().await;
     let mail = db.flow_with("stop_on_failure", 0).await;
     let ship = db.open_flow(&format!(", parent => {mail}")).await;
@@ -366,7 +366,7 @@ async fn a_chain_shows_its_stop_at_its_end_and_its_cancel_names_the_dead_letter(
     db.settle_next("dlq").await;
     db.last_jobs().await;
     assert_eq!(db.rows("SELECT is_stopped FROM queen.flows").await, "t\nt");
-    assert_eq!(db.cancel_whole(&mail).await, r#"2|{"dead": 1}"#);
+    assert_eq!(db.cancel_whole(&mail).await, "3|{}");
 }
 
 #[tokio::test]
@@ -392,10 +392,9 @@ async fn the_replay_of_somebody_elses_job_is_kept_but_not_cancelled() {
 
 #[tokio::test]
 async fn a_cancel_finds_a_member_after_a_seek_and_in_a_queue_without_its_group() {
-    for (chance, answer) in [
-        ("seek('q', 'g', to_timestamp => '-infinity')", r#"2|{"dead": 1}"#),
-        ("dlq_move_v1(id, 'other') FROM queen.dlq()", "2|{}"),
-    ] {
+    for (chance, answer) in
+        [("seek('q', 'g', to_timestamp => '-infinity')", "3|{}"), ("dlq_move_v1(id, 'other') FROM queen.dlq()", "2|{}")]
+    {
         let db = Db::new().await;
         let flow = db.open_flow(", consumer_group => 'g'").await;
         db.run(&format!("SELECT queen.configure_flow({flow}, true), queen.declare_jobs('other', 'z')")).await;

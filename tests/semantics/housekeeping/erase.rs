@@ -37,7 +37,7 @@ async fn no_row_has_an_erased_payload_and_other_partitions_keep_all() {
         }
         db.run(&format!(
             "SELECT queen.push('q', {json}, '{partition}', delay => '1 day'), queen.open_flow('q', {json}, '{partition}');
-             SELECT queen.dlq_plan('why', 'how', ARRAY[id], repair => {json}) FROM queen.dlq('q') WHERE partition = '{partition}'"
+             SELECT queen.dlq_plan('why', 'how', ARRAY[id], if_overtaken => 'replay', repair => {json}) FROM queen.dlq('q') WHERE partition = '{partition}'"
         )).await;
     }
     db.run("SELECT queen.maintain()").await;

@@ -29,7 +29,7 @@ async fn replays_hide_no_message_from_a_conflating_group_and_the_plan_says_so() 
     push(&db, 18).await;
     push(&db, 20).await;
     let plan =
-        db.rows(r#"SELECT queen.dlq_plan('r', 'c', filter => '{"queue": "q"}', rate => 1000, canary => 0)"#).await;
+        db.rows(r#"SELECT queen.dlq_plan('r', 'c', filter => '{"queue": "q"}', rate => 1000, canary => 0, if_overtaken => 'replay')"#).await;
     let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
     assert_eq!(plan["conflatingGroups"]["sample"], serde_json::json!([{"queue": "q", "consumerGroup": "g"}]));
     db.run(&format!("SELECT queen.dlq_run('{}')", plan["planId"].as_str().expect("an id"))).await;

@@ -52,7 +52,7 @@ def cancel(
 ) -> Cancelled | Awaitable[Cancelled]:
     """Cancel the job with the id that `enqueue` has returned, when the connection's transaction commits.
 
-    Returns `cancelled` if it was waiting, `running`, `done` (also for a dead letter), or `unknown`. A worker interrupts
+    Returns `cancelled` if it was waiting or a dead letter, `running`, `done`, or `unknown`. A worker interrupts
     a running job if its function is async. Pass `group` if the workers have one.
     """
     driver, checked_id = driver_of(connection, "queen_jobs.cancel"), UUID(str(job_id).strip())

@@ -264,6 +264,8 @@ class Jobs(list[CapturedJob]):
             self._flows.cancel(job_id)
             self._end(last, "cancelled")
             return "cancelled"
+        if self._started.get((queue, job_id)) == "dead":
+            return "cancelled"
         return "done" if (queue, job_id) in self._started else "unknown"
 
     def state(self, queue: str, job_id: UUID) -> JobState:

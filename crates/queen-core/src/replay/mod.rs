@@ -2,5 +2,6 @@
 
 pub mod actor_name;
 pub mod earlier_failure;
+pub mod overtaken;
 pub mod replay_headers;
 pub mod replay_plan;

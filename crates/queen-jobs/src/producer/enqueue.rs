@@ -147,12 +147,12 @@ pub async fn enqueue<J: Job + Sync>(connection: impl Connection, job: &J) -> Res
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cancelled {
-    /// The job was waiting, and will not run.
+    /// The job was waiting or a dead letter, and will not run.
     Waiting,
     /// The job is running. The worker drops its handler at the next renewal of its lease, after at most a third of
     /// [`Worker::lease`](crate::Worker::lease).
     Running,
-    /// The job is done, or it is a dead letter.
+    /// The job is done, or its dead letter is already discarded.
     Done,
     /// The queue has no such job.
     Unknown,

@@ -1,7 +1,6 @@
-import { useState } from "preact/hooks"
 import { change, view } from "../address.ts"
 import { type Ancestor, type AuditEvent, type DeadLetter, getDeadLetter } from "../api.ts"
-import { eventName, groupName, number, sentence, visible, visibleName, words } from "../format.ts"
+import { eventName, groupName, number, visible, visibleName, words } from "../format.ts"
 import { person } from "../people.ts"
 import { viewOfKey } from "../key-api.ts"
 import { useLoaded } from "../load.ts"
@@ -26,18 +25,12 @@ const linesOf = (record: DeadLetter) => (record.error ?? record.reason).trim().s
 export function DeadLetterPage() {
     const { id = "", plan, repair: repairing } = view.value.params
     const loaded = useLoaded(id, () => getDeadLetter(id, LONGEST), 10)
-    const [warning, setWarning] = useState<{ id: string; text?: string }>()
-    const repaired = (text?: string) => {
-        setWarning({ id, text })
-        return loaded.reload()
-    }
     return <Show loaded={loaded} page="This dead letter">{({ record, events, ancestry }) => <>
         <p class="path"><Link to={{ page: "dead-letters", params: {} }}>Dead letters</Link> / <Link
             to={{ page: "dead-letters", params: { queue: record.queue, group: record.consumerGroup } }}>{visibleName(record.queue)}, {groupName(record.consumerGroup)}</Link></p>
         <h1 class="mono">{visibleName(record.transactionId)}</h1>
         <p>{visible(linesOf(record)[0]!)}</p>
         {(record.status === "pending" || record.status === "approved") && <BlockNotice of={record} />}
-        {warning?.id === id && warning.text && <p class="notice" role="status">{sentence(warning.text)}</p>}
         <div class={`split ${plan || repairing ? "chosen" : ""}`}>
             <section>
                 {record.status === "pending" && <p class="actions">
@@ -66,7 +59,7 @@ export function DeadLetterPage() {
             <section class="details">
                 {plan ? <PlanForm selection={{ ids: [id] }} title="Replay this message" back={() => change({ plan: undefined })} />
                     : repairing && record.payloadBytes > LONGEST ? <p>This payload is too long for this page. Correct it in a file, and send it with <code>queen dlq repair</code>.</p>
-                    : repairing ? <RepairForm key={record.id} record={record} done={repaired} />
+                    : repairing ? <RepairForm key={record.id} record={record} done={loaded.reload} />
                         : <>
                             {linesOf(record).length > 1 && <>
                                 <h2>Error</h2>

@@ -87,7 +87,7 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
         // Leave out dead letters that are newer than the plan.
         : { filter: { to: plan.plannedAt, ...Object.fromEntries(Object.entries(plan.selection).filter(([, value]) => value !== null)) } }
     const destination = {
-        toQueue: plan.toQueue ?? undefined, toPartition: plan.toPartition ?? undefined,
+        toQueue: plan.toQueue ?? undefined, toPartition: plan.toPartition ?? undefined, ifOvertaken: plan.ifOvertaken,
         replayTo: plan.replayTo === "all" || plan.replayTo === "group" ? plan.replayTo : undefined,
     }
     const check = useLoaded(selection && !readOnlyReason() ? `check of ${plan.planId}` : null,
@@ -107,7 +107,8 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
                     ["Speed", !plan.repairHash && `${number(plan.rate)} a second, about ${duration(Math.max(1, plan.planned / plan.rate))}${first && first < plan.planned ? `; ${number(first)} go first` : ""}`],
                     ["Fixed by", visible(plan.remediation)],
                     ["Keys", check.data && freedKeys(check.data)],
-                    ["Order", check.data && orderOf(check.data)],
+                    ["Order", check.data && orderOf(check.data) + (check.data.overtaken.count && plan.ifOvertaken !== "replay" ? "; these stay dead letters" : "")],
+                    ["Overtaken messages", plan.ifOvertaken === "replay" && "are replayed, and may overwrite newer data"],
                     ["Effect", check.data && effectOf(check.data)],
                 ]} />
                 <Warnings of={check.data?.warnings} />

@@ -1,6 +1,6 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks"
 import { open } from "../address.ts"
-import { DEFAULT_MAX_RECORDS, HIGHEST_MAX_RECORDS, type PlanRequest, type PlannedReplay, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
+import { DEFAULT_MAX_RECORDS, HIGHEST_MAX_RECORDS, OVERTAKEN_STATUS, type PlanRequest, type PlannedReplay, type RequestError, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
 import { planCommands } from "../commands.ts"
 import { count, duration, failedSpan, number, visible, visibleName } from "../format.ts"
 import { useLoaded } from "../load.ts"
@@ -19,9 +19,11 @@ const BLOCKED_KEYS_RATE = "1000"
 
 /** Plans a replay. The summary is the server's answer to a dry run of the same request. */
 export function PlanForm({ selection, title, failure, back }: { selection: Selection; title: string; failure?: string; back: () => void }) {
-    const [form, setForm] = useState({ reason: "", remediation: "", rate: selection.filter?.blocking ? BLOCKED_KEYS_RATE : "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", leaveOut: false })
+    const [form, setForm] = useState({ reason: "", remediation: "", rate: selection.filter?.blocking ? BLOCKED_KEYS_RATE : "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", ifOvertaken: "" })
     const [refused, setRefused] = useState("")
     const [busy, setBusy] = useState(false)
+    // The dry run checks only the first dead letters, and a key can get a newer message after it.
+    const [wasOvertaken, setWasOvertaken] = useState(false)
     const first = useRef<HTMLInputElement>(null)
     useLayoutEffect(() => {
         first.current!.focus()
@@ -31,7 +33,7 @@ export function PlanForm({ selection, title, failure, back }: { selection: Selec
     const [toQueue, toPartition] = [trimmed(form.toQueue), trimmed(form.toPartition)]
     const request: PlanRequest = {
         ...selection,
-        ...(selection.filter && form.leaveOut && { filter: { ...selection.filter, overtaken: "no" } }),
+        ...(form.ifOvertaken && { ifOvertaken: form.ifOvertaken }),
         reason: form.reason, remediation: form.remediation, rate: typedDecimal(form.rate), canary: typedInteger(form.canary),
         ...(toQueue && { toQueue }), ...(toPartition && { toPartition }), ...(form.replayTo && !toQueue && { replayTo: form.replayTo }),
     }
@@ -55,9 +57,14 @@ export function PlanForm({ selection, title, failure, back }: { selection: Selec
             open({ page: "replay", params: { id: (await planReplay(request)).planId! } })
         } catch (failure) {
             setRefused((failure as Error).message)
+            if ((failure as RequestError).status === OVERTAKEN_STATUS) setWasOvertaken(true)
             setBusy(false)
         }
     }
+    const hasOvertaken = wasOvertaken || !!result?.overtaken.count
+    const choice = (value: string, text: string) => <label class="check">
+        <input type="radio" name="ifOvertaken" checked={form.ifOvertaken === value} onChange={() => setForm({ ...form, ifOvertaken: value })} />{text}
+    </label>
     return <form class="plan" onSubmit={submit}>
         <h2>{title}</h2>
         {failure && <p><code>{failure}</code></p>}
@@ -85,14 +92,15 @@ export function PlanForm({ selection, title, failure, back }: { selection: Selec
                     onChange={event => setForm({ ...form, replayTo: event.currentTarget.checked ? "group" : "all" })} />
                 Deliver only to the group that has failed
             </label>}
-            {selection.filter && (result.overtaken?.count > 0 || form.leaveOut) && <label class="check">
-                <input type="checkbox" checked={form.leaveOut} onChange={event => setForm({ ...form, leaveOut: event.currentTarget.checked })} />
-                Leave out messages that would change the order
-            </label>}
+            {(hasOvertaken || form.ifOvertaken) && <fieldset>
+                <legend>Decide about the messages that would come after newer ones</legend>
+                {choice("skip", "Leave them out. They stay dead letters")}
+                {choice("replay", "Replay them, although they may overwrite newer data")}
+            </fieldset>}
         </PlanSummary>}
         {refused && <Problem text={refused} />}
         <p class="actions">
-            <button class="primary" disabled={busy || !fresh || !!error || tried !== current || !result?.planned || !!readOnlyReason()}>
+            <button class="primary" disabled={busy || !fresh || !!error || tried !== current || !result?.planned || (hasOvertaken && !form.ifOvertaken) || !!readOnlyReason()}>
                 Plan replay of {result ? count(result.planned, "message") : "the messages"}
             </button>
             <button type="button" data-key="Escape" onClick={back}>Back</button>
@@ -120,9 +128,9 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
         <ConflatingGroups of={result.conflatingGroups} />
         <Effect of={result} />
         {overtaken?.count > 0 && <details>
-            <summary class="hold">The order changes: {orderOf(result)}</summary>
+            <summary class="hold">{request.ifOvertaken === "skip" ? "Left out" : "The order changes"}: {orderOf(result)}</summary>
             <ul>{overtaken.sample.map(entry => <li key={entry.dlqId}>
-                <Link to={{ page: "dead-letter", params: { id: entry.dlqId } }}>{visibleName(entry.transactionId)}</Link> in {visibleName(entry.partition)}: {number(entry.later)} newer processed
+                <Link to={{ page: "dead-letter", params: { id: entry.dlqId } }}>{visibleName(entry.transactionId)}</Link> in {visibleName(entry.partition)}: {number(entry.later)} newer
             </li>)}</ul>
         </details>}
         {overtaken?.count === 0 && overtaken.checked < planned && <p>The order {orderOf(result)}.</p>}

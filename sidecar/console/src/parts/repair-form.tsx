@@ -1,6 +1,6 @@
 import { useEffect, useState } from "preact/hooks"
 import { change, open } from "../address.ts"
-import { type DeadLetter, planRepair, repair, tryPlan } from "../api.ts"
+import { type DeadLetter, OVERTAKEN_STATUS, type PlannedReplay, planRepair, repair, tryPlan } from "../api.ts"
 import { revealDeadLetter } from "../dead-letter-api.ts"
 import { count, groupName, visible, visibleName } from "../format.ts"
 import { payloadProblem, pretty } from "../json.ts"
@@ -14,8 +14,7 @@ import { Warnings } from "./warnings.tsx"
 
 interface RepairProps {
     record: DeadLetter
-    /** Gets the server's warning if the repair comes after newer events. */
-    done: (warning?: string) => Promise<unknown>
+    done: () => Promise<unknown>
 }
 
 /** Sends a corrected payload. If the queue needs an approval, another person approves exactly this text first. */
@@ -26,6 +25,12 @@ export function RepairForm({ record, done }: RepairProps) {
     const [fields, setFields] = useState({ reason: "", remediation: "" })
     const [refused, setRefused] = useState<{ status: number; text: string } | null>(null)
     const [busy, setBusy] = useState(false)
+    const [mayComeLast, setMayComeLast] = useState(false)
+    const order = useLoaded(readOnlyReason() || record.status !== "pending" ? null : record.id,
+        () => tryPlan({ ids: [record.id], reason: "order check", remediation: "order check" }))
+    const isOvertaken = !!order.data?.overtaken.count || refused?.status === OVERTAKEN_STATUS
+    const isUndecided = isOvertaken && !mayComeLast
+    const ifOvertaken = mayComeLast ? "replay" : "refuse"
     const wrong = payloadProblem(text)
     const attempt = (action: () => Promise<unknown>) => async (event: Event) => {
         event.preventDefault()
@@ -38,12 +43,12 @@ export function RepairForm({ record, done }: RepairProps) {
         }
     }
     const send = attempt(async () => {
-        const { warning } = await repair(record.id, text, fields.reason)
-        await done(warning)
+        await repair(record.id, text, fields.reason, ifOvertaken)
+        await done()
         change({ repair: undefined })
     })
     const plan = attempt(async () => {
-        const { planId } = await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)
+        const { planId } = await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason, ifOvertaken)
         if (planId) open({ page: "replay", params: { id: planId } })
     })
     const reveal = attempt(async () => {
@@ -61,7 +66,7 @@ export function RepairForm({ record, done }: RepairProps) {
     ]
     return <form class="plan" onSubmit={send}>
         <h2>Repair this message</h2>
-        <Order of={record} />
+        {order.error ? <p class="hold">Whether the key has newer events could not be checked.</p> : <Order of={record} data={order.data} />}
         {record.redaction !== "none" && revealed === undefined && <p class="actions">
             <button type="button" disabled={busy || !!readOnlyReason()} onClick={reveal}>Show in full</button>
             <small>{readOnlyReason() || `${text === before ? "" : "This replaces your changes. "}The audit log records that you have read it.`}</small>
@@ -75,13 +80,17 @@ export function RepairForm({ record, done }: RepairProps) {
         <label>Reason, for the audit log
             <input required value={fields.reason} onInput={event => setFields({ ...fields, reason: event.currentTarget.value })} />
         </label>
+        {(isOvertaken || mayComeLast) && <label class="check">
+            <input type="checkbox" checked={mayComeLast} onChange={event => setMayComeLast(event.currentTarget.checked)} />
+            Send it after the newer events, although it may overwrite their data
+        </label>}
         {refused && <Problem text={refused.text} />}
         {refused?.status === 403 && <p>
             Plan this repair, and let another person approve it. They see what it changes.
         </p>}
         <p class="actions">
-            <button type="submit" class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
-            {refused?.status === 403 && <button type="button" disabled={busy || !!wrong} onClick={plan}>Plan this repair</button>}
+            <button type="submit" class="primary" disabled={busy || !!wrong || text === before || isUndecided}>Send corrected message</button>
+            {refused?.status === 403 && <button type="button" disabled={busy || !!wrong || isUndecided} onClick={plan}>Plan this repair</button>}
             <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
         </p>
     </form>
@@ -101,15 +110,11 @@ function RepairWarnings({ of: record, payload }: { of: DeadLetter; payload: stri
 }
 
 /** Says where the repair comes among the events of its key. */
-function Order({ of: record }: { of: DeadLetter }) {
-    const { data, error } = useLoaded(readOnlyReason() || record.status !== "pending" ? null : record.id,
-        () => tryPlan({ ids: [record.id], reason: "order check", remediation: "order check" }))
+function Order({ of: record, data }: { of: DeadLetter; data: PlannedReplay | undefined }) {
     const later = data?.overtaken.sample[0]?.later
-    if (error) return <p class="hold">Whether newer events were handled could not be checked.</p>
     return <>
         {!!later && <p class="notice" role="status"><span>
-            <b>{groupName(record.consumerGroup)} has already handled {count(later, "newer event")} of this key.</b> The repair comes last, and may overwrite
-            newer data. See <Link to={viewOfKey(record)}>what happened to {visibleName(record.partition)}</Link>.
+            <b>{groupName(record.consumerGroup)} gets {count(later, "newer event")} of this key before the repair.</b> See <Link to={viewOfKey(record)}>what happened to {visibleName(record.partition)}</Link>.
         </span></p>}
         {!!data?.blockedKeys && <p class="quiet">In {groupName(record.consumerGroup)}, the repair takes the place of this event, so the key keeps its order.</p>}
         <OtherGroups of={data?.otherGroups} />

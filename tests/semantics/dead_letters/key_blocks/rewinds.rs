@@ -8,6 +8,10 @@ async fn assert_group_and_rebuild_get(db: &Db, expected: &str) {
     assert_nothing_is_held_up(db).await;
 }
 
+fn repair_in_any_place(name: &str) -> String {
+    repair(name).replace("'typo'", "'typo', if_overtaken => 'replay'")
+}
+
 #[tokio::test]
 async fn a_decision_stands_in_a_place_that_lies_ahead() {
     let db = Db::new().await;
@@ -15,7 +19,7 @@ async fn a_decision_stands_in_a_place_that_lies_ahead() {
         for (closing, expected) in [(repair("A"), "A b c"), (discard("test"), "b c"), (discard("satisfied"), "a b c")] {
             start_blocked(&db, "{}").await;
             db.run(back).await;
-            assert!(!db.notices(&closing).contains("out of order"));
+            db.run(&closing).await;
             assert_group_and_rebuild_get(&db, expected).await;
         }
     }
@@ -34,7 +38,7 @@ async fn the_last_decision_wins() {
         start_blocked(&db, "{}").await;
         db.run(REWIND).await;
         let running = lease(&db).await;
-        db.run(&repair("A")).await;
+        db.run(&repair_in_any_place("A")).await;
         db.ack(&running, "a", "dlq").await;
         db.run(&closing).await;
         assert_group_and_rebuild_get(&db, expected).await;
@@ -42,12 +46,13 @@ async fn the_last_decision_wins() {
 }
 
 #[tokio::test]
-async fn a_repair_comes_last_with_a_warning_if_the_group_completes_the_original() {
+async fn a_repair_needs_a_decision_if_the_group_may_complete_the_original() {
     let db = Db::new().await;
     start_blocked(&db, "{}").await;
     db.run(REWIND).await;
     let running = lease(&db).await;
-    assert!(db.notices(&repair("A")).contains("out of order"));
+    assert_eq!(db.sqlstate(&repair("A")).await, "QN028");
+    db.run(&repair_in_any_place("A")).await;
     db.run(&format!("SELECT queen.ack_lease('{}')", running.lease)).await;
     assert_eq!(fail_next(&db, "g").await, "A");
     db.run(&format!("{}; {REWIND}", repair("A2"))).await;

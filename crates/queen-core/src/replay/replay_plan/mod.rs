@@ -15,6 +15,7 @@ pub use pace::Pace;
 use crate::error::{Error, ErrorKind};
 use crate::id;
 use crate::replay::actor_name::is_same_person;
+use crate::replay::overtaken::IfOvertaken;
 use crate::types::{Micros, PlanId, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -120,6 +121,8 @@ pub struct Plan {
     pub to_partition: Option<String>,
     /// The queues in which only the group of each dead letter gets its replay.
     pub group_queues: Vec<String>,
+    /// What it does with a dead letter that is overtaken when its turn comes.
+    pub if_overtaken: IfOvertaken,
     /// State of the plan.
     pub state: State,
     /// The person who created the plan.

@@ -14,6 +14,7 @@ fn plan(state: State, size: i32, canary: i32, rate: f64) -> Plan {
         to_queue: None,
         to_partition: None,
         group_queues: Vec::new(),
+        if_overtaken: IfOvertaken::Refuse,
         state,
         planned_by: "ada".to_owned(),
         approved_by: None,

@@ -102,7 +102,9 @@ impl Queues {
         } else if let Some((_, job)) = self.taken.remove(&message_id) {
             self.end(&job, JobOutcome::Cancelled);
             "running"
-        } else if has(&self.acked) || self.dead_letters.iter().any(|(job, _)| job.job_id == message_id) {
+        } else if self.dead_letters.iter().any(|(job, _)| job.job_id == message_id) {
+            "cancelled"
+        } else if has(&self.acked) {
             "done"
         } else {
             "unknown"
