@@ -6,7 +6,7 @@ use crate::broker::produce::cron;
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push::checked;
 use crate::broker::rights;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::process::{clock, report};
@@ -52,8 +52,9 @@ pub fn read_schedule<'a>(
         ..PushItem::new(queue, partition.unwrap_or(DEFAULT_PARTITION), payload)
     };
     let skips = item.headers.and_then(Headers::parse).and_then(|headers| headers.get(SKIP_IF_UNFINISHED));
-    if skips.is_some_and(|value| value != "true" && value != "false") {
-        report::warning!("the header {SKIP_IF_UNFINISHED} has no effect, because it is neither true nor false");
+    if skips.is_some_and(|value| !matches!(value.as_str(), "true" | "false" | "null")) {
+        let problem = format!("the header {SKIP_IF_UNFINISHED} must be true or false");
+        return Err(error(ErrorKind::InvalidArgument, problem));
     }
     Ok((checked(tables, settings::tenant()?, item, Interface::Sql)?, times))
 }
@@ -70,6 +71,7 @@ pub fn schedule(call: &Call, args: ScheduleArguments<'_>) -> Result<Datum> {
     let ScheduleArguments { queue, name, cron, payload, partition, headers, runs } = args;
     let tables = Tables::default();
     let (push, times) = read_schedule(&tables, queue, name, cron, payload, partition, headers)?;
+    times.check_is_clear()?;
     // `runs` is checked last, because `--declare` of Python's library of 0.8.0 tries a schedule with 0 runs.
     cron::next_time(&times, clock::now())?;
     arguments::at_least_one(runs, "runs", 1)?;

@@ -154,6 +154,7 @@ pub fn keep_schedule(call: &Call, args: KeepScheduleArguments<'_>) -> Result<Dat
     let tables = Tables::default();
     let (push, times) = read_schedule(&tables, queue, name, cron, payload, partition, headers)?;
     if is_start {
+        times.check_is_clear()?;
         crate::api::cron::advise(&times);
     }
     let (kept, next_run_at) =

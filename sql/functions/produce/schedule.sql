@@ -2,7 +2,7 @@
 --
 -- Each time has one run, with the transaction id cron:NAME:2026-03-29T01:00:00Z. After an outage, one run stands for all
 -- missed times. If a change of the clock skips a time, the run follows right after the change. If a time occurs twice, it
--- runs once. Expressions with * or / in the minute or the hour keep their interval instead.
+-- runs once. An expression that matches all 24 hours, such as */15 * * * *, keeps its interval instead.
 --
 -- Any number of sessions can declare the same schedule. A new payload, partition or headers keep the next time, and so does
 -- a run that is due. Runs are stored like the messages of push with deliver_at, but queen.timer_horizon_days does not apply.
@@ -12,9 +12,10 @@
 --   queue      Queue name. The first run creates the queue if it is missing.
 --   name       Name of the schedule in this queue, up to 486 bytes.
 --   cron       Minute, hour, day, month and weekday, or @hourly, @daily, @weekly, @monthly or @yearly. Then optionally a time
---              zone; the default is UTC. If both day and weekday are restricted, either may match, also if one is a
---              step such as */7. 5/15 means every 15 from 5 on, and ranges such as 22-2 pass the end. The zone may
---              also come first, as CRON_TZ=Europe/Berlin. An expression that misleads gets a WARNING.
+--              zone; the default is UTC. If both day and weekday are restricted, either may match; then neither may
+--              begin with */, which classic cron reads differently. 5/15 means every 15 from 5 on, and ranges such as 22-2
+--              pass the end. Steps begin again with each hour or day, so a longer one, such as */90 minutes, is refused.
+--              The zone may also come first, as CRON_TZ=Europe/Berlin. EST, MST and UTC+2 have no summer time, and get a WARNING.
 --   payload    Any JSON value.
 --   partition  Partition name.
 --   headers    A JSON object. With "x-skip-if-unfinished": true, a time is skipped while the last run waits or runs.
@@ -22,7 +23,7 @@
 --              NULL means never.
 -- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
 --         while a run is due, but not stored yet.
--- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
+-- Errors: 22023 (invalid expression, time zone, runs or x-skip-if-unfinished); those of push for the message. In REPEATABLE READ, 40001 if the
 --         schedule has run or changed since the snapshot.
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).

@@ -15,9 +15,9 @@ impl Schedule {
     /// Reads five fields or a name such as `@daily`, and then optionally a time zone. Returns the problem if the text is
     /// not valid, or has no time in the future.
     pub fn parse(text: &str) -> Result<Self, String> {
-        // By default, croner would skip or repeat 02:30 of `30 2,14 * * *` when the clock changes, and refuse `5/15`.
-        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).sloppy_ranges(true);
-        let parser = parser.seconds(Seconds::Disallowed).year(Year::Disallowed).build();
+        // By default, croner would refuse `5/15`.
+        let builder = || CronParser::builder().sloppy_ranges(true).seconds(Seconds::Disallowed).year(Year::Disallowed);
+        let parser = builder().fixed_time_rule(FixedTimeRule::SingleValue).build();
         let is_field = |word: &str| parser.parse(&format!("* * * * {word}")).is_ok();
         let (fields, zone) = match text.split_whitespace().collect::<Vec<_>>().as_slice() {
             [fields @ .., zone] if fields.len() == 5 && !is_field(zone) => (fields.join(" "), *zone),
@@ -27,7 +27,12 @@ impl Schedule {
             }
             fields => (fields.join(" "), "UTC"),
         };
-        let cron = parser.parse(&fields).map_err(|problem| problem.to_string())?;
+        let mut cron = parser.parse(&fields).map_err(|problem| problem.to_string())?;
+        // Only an expression that matches all 24 hours keeps its interval when the clocks change.
+        if !(0..24).all(|hour| cron.pattern.hour_match(hour).unwrap_or(false)) {
+            let fixed_times = builder().fixed_time_rule(FixedTimeRule::All).build();
+            cron = fixed_times.parse(&fields).map_err(|problem| problem.to_string())?;
+        }
         let zone = TimeZone::get(zone).map_err(|problem| problem.to_string())?;
         cron.find_next_occurrence(&Timestamp::now().to_zoned_datetime(zone.clone()), false)
             .map_err(|problem| problem.to_string())?;
@@ -81,6 +86,16 @@ mod tests {
         assert_eq!(times(once, "2026-10-24T12:00:00Z"), ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
         assert_eq!(times(twice, "2026-03-28T20:00:00Z"), ["2026-03-29T01:00:00Z", "2026-03-29T12:30:00Z"]);
         assert_eq!(times(twice, "2026-10-24T20:00:00Z"), ["2026-10-25T00:30:00Z", "2026-10-25T13:30:00Z"]);
+    }
+
+    #[test]
+    fn equal_expressions_have_equal_times_when_the_clock_changes() {
+        for (one, other) in [("30 2,14", "30 2-23/12"), ("30 *", "30 0/1")] {
+            let [one, other] = [one, other].map(|fields| format!("{fields} * * * Europe/Berlin"));
+            for after in ["2026-03-29T00:00:00Z", "2026-10-25T00:00:00Z"] {
+                assert_eq!(times(&one, after), times(&other, after), "{other} after {after}");
+            }
+        }
     }
 
     #[test]

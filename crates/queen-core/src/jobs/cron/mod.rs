@@ -6,6 +6,7 @@ mod spellings;
 
 use crate::error::{Error, ErrorKind};
 use crate::names::{self, MAX_SHOWN_CHARS, MAX_TIMER_KEY_BYTES};
+use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -62,7 +63,7 @@ impl Cron {
         if fields.split_whitespace().count() > 5 {
             return Err(invalid(fields, "it has more than five fields, but there are none for seconds or years"));
         }
-        let pattern = parser().parse(fields).or_else(|_| parser().parse(&spellings::without_wrapping_ranges(fields)));
+        let pattern = pattern(fields).or_else(|_| pattern(&spellings::without_wrapping_ranges(fields)));
         let pattern = pattern.map_err(|problem| invalid(fields, &problem.to_string()))?;
         let fixed_zone = spellings::fixed_zone(zone_name);
         let zone_name = fixed_zone.as_deref().unwrap_or(zone_name);
@@ -75,9 +76,17 @@ impl Cron {
         Ok(Self { fields: fields.to_owned(), zone_name: zone_name.to_owned(), pattern, zone })
     }
 
-    /// Returns a warning if the expression may not run as its author expects.
+    /// Checks a new schedule. A stored one need not pass this.
+    ///
+    /// # Errors
+    /// Returns `InvalidArgument` if the expression would run at other times than it seems to name.
+    pub fn check_is_clear(&self) -> Result<(), Error> {
+        spellings::misleading(&self.fields).map_or(Ok(()), |problem| Err(invalid(&self.fields, problem)))
+    }
+
+    /// Returns a warning if the zone has no summer time, although its name suggests a place that has one.
     pub fn warning(&self) -> Option<String> {
-        let problem = spellings::warning(&self.fields, &self.zone_name)?;
+        let problem = spellings::zone_warning(&self.zone_name)?;
         Some(format!("\"{} {}\" {problem}", names::cut(&self.fields, MAX_SHOWN_CHARS), self.zone_name))
     }
 
@@ -93,19 +102,26 @@ impl Cron {
     }
 }
 
-fn parser() -> CronParser {
+/// An expression that matches all 24 hours keeps its interval when the clocks change. Any other names times of the day, which
+/// run once. Croner's own rules go by the spelling, so that `2,14` and `2-23/12` would differ.
+fn pattern(fields: &str) -> Result<croner::Cron, CronError> {
+    let interval = parser(FixedTimeRule::SingleValue).parse(fields)?;
+    let has_all_hours = (0..24).all(|hour| interval.pattern.hour_match(hour).unwrap_or(false));
+    if has_all_hours { Ok(interval) } else { parser(FixedTimeRule::All).parse(fields) }
+}
+
+fn parser(rule: FixedTimeRule) -> CronParser {
     CronParser::builder()
         .seconds(Seconds::Disallowed)
         .year(Year::Disallowed)
-        // With croner's default, `30 2,14 * * *` would skip a run in spring, and repeat one in autumn.
-        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .fixed_time_rule(rule)
         // `5/15` means every 15 from 5 on.
         .sloppy_ranges(true)
         .build()
 }
 
 fn is_weekday(word: &str) -> bool {
-    parser().parse(&format!("* * * * {word}")).is_ok()
+    pattern(&format!("* * * * {word}")).is_ok()
 }
 
 fn invalid(fields: &str, problem: &str) -> Error {
@@ -182,6 +198,26 @@ mod tests {
     }
 
     #[test]
+    fn equal_expressions_have_equal_times_when_the_clock_changes() {
+        let times = |fields: &str, from: &str| {
+            let cron = Cron::new(fields, "Europe/Berlin").unwrap();
+            std::iter::successors(Some(at(from)), |&time| cron.next(time).ok()).take(30).collect::<Vec<_>>()
+        };
+        for (one, other) in [
+            ("0 2,14 * * *", "0 2-23/12 * * *"),
+            ("30 0,2,4,6,8,10,12,14,16,18,20,22 * * *", "30 */2 * * *"),
+            ("0,30 2 * * *", "*/30 2 * * *"),
+            ("30 * * * *", "30 0/1 * * *"),
+            ("30 * * * *", "30 0-23 * * *"),
+            ("0 * * * *", "@hourly"),
+        ] {
+            for from in ["2026-03-28T18:00:00Z", "2026-10-24T18:00:00Z"] {
+                assert_eq!(times(one, from), times(other, from), "{other} from {from}");
+            }
+        }
+    }
+
+    #[test]
     fn words_names_and_extensions_are_read() {
         for (text, next) in [
             ("@daily", "2026-01-02T00:00:00Z"),
@@ -219,13 +255,18 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_that_misleads_gets_a_warning() {
+    fn an_expression_that_misleads_is_not_clear_but_keeps_its_times() {
+        let is_clear = |text| Cron::parse(text).unwrap().check_is_clear().is_ok();
+        assert!(!["0 0 1-7 * */7", "0 0 */2 * MON", "*/90 * * * *", "0 */36 * * *"].into_iter().any(is_clear));
+        let clear = ["0 0 */2 * *", "0 0 ? * */2", "0 0 13 * FRI", "0 0 1-31/2 * MON", "@daily", "*/60 */24 * * *"];
+        assert!(clear.into_iter().all(is_clear));
+        assert_eq!(Cron::parse("*/90 * * * *").unwrap().next(0).unwrap(), 3600);
+    }
+
+    #[test]
+    fn a_zone_without_summer_time_gets_a_warning() {
         let has_warning = |text| Cron::parse(text).unwrap().warning().is_some();
-        assert!(has_warning("0 0 1-7 * */7") && has_warning("0 0 */2 * MON"));
-        assert!(["*/90 * * * *", "0 */36 * * *", "@daily EST", "@daily UTC-5"].into_iter().all(has_warning));
-        assert!(
-            !["0 0 */2 * *", "0 0 ? * */2", "0 0 13 * FRI", "@daily", "*/60 */24 * * *"].into_iter().any(has_warning)
-        );
+        assert!(has_warning("@daily EST") && has_warning("@daily UTC-5") && !has_warning("@daily"));
     }
 
     #[test]

@@ -37,24 +37,31 @@ pub fn fixed_zone(name: &str) -> Option<String> {
     (-12..=14).contains(&hours).then(|| format!("Etc/GMT{:+}", -hours))
 }
 
-/// Returns why an expression may not run as its author expects.
-pub fn warning(fields: &str, zone_name: &str) -> Option<&'static str> {
+/// Returns why a zone may not be the one that its user has in mind.
+pub fn zone_warning(zone_name: &str) -> Option<&'static str> {
     if ["EST", "MST"].iter().any(|name| name.eq_ignore_ascii_case(zone_name)) {
         return Some("has a zone without summer time; a name such as America/New_York follows the clocks");
     }
     if zone_name.starts_with("Etc/GMT+") || zone_name.starts_with("Etc/GMT-") {
         return Some("has a zone without summer time; UTC+2 and Etc/GMT-2 both mean two hours ahead of UTC");
     }
+    None
+}
+
+/// Returns why an expression would run at other times than it seems to name.
+pub fn misleading(fields: &str) -> Option<&'static str> {
     let [minute, hour, day, _, weekday] = fields.split_whitespace().collect::<Vec<_>>()[..] else { return None };
     let has_step_above = |field: &str, most: usize| {
         field.split(',').filter_map(|item| item.split_once('/')?.1.parse::<usize>().ok()).any(|step| step > most)
     };
     if has_step_above(minute, 60) || has_step_above(hour, 24) {
-        return Some("has a step that is longer than its field, but steps begin again with each hour or day");
+        return Some(
+            "a step is longer than its field, but steps begin again with each hour or day; list the times instead",
+        );
     }
     let is_free = |field| ["*", "?"].contains(&field);
     (!is_free(day) && !is_free(weekday) && (day.starts_with("*/") || weekday.starts_with("*/"))).then_some(
-        "runs if either the day or the weekday matches, whereas classic cron would need both; the first Sunday of a \
-         month is * * SUN#1",
+        "it would run if either the day or the weekday matches, whereas classic cron needs both; for either, write the \
+         step as 1-31/2, and for the first Sunday of a month * * SUN#1",
     )
 }
