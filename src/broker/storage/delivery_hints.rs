@@ -117,10 +117,27 @@ pub fn add(tables: &Tables, group: &Subscription, pid: PartitionNo, time: Timest
 
 /// Stores a cursor, and moves the delivery hint if its lease or retry pause has changed.
 pub fn replace_cursor(consumer: &Consumer<'_>, before: &Cursor, after: &Cursor) {
-    cursor::replace(consumer.tables, after);
+    if gives_back_without_pause(before, after) {
+        // Otherwise the time in the lease would count as waiting. The hint goes by `after`, and so keeps its place in line.
+        let mut due_again = after.clone();
+        due_again.not_before = Some(clock::now());
+        cursor::replace(consumer.tables, &due_again);
+    } else {
+        cursor::replace(consumer.tables, after);
+    }
     if before.lease != after.lease || before.not_before != after.not_before {
         move_to_cursor(consumer.tables, consumer.group, before.hinted_at(), after);
     }
+}
+
+/// Returns whether a lease has ended before its messages were settled, and their delivery counts. The status `release` takes
+/// the delivery back, so its message stays due from its push, and a consumer that only releases falls behind.
+fn gives_back_without_pause(before: &Cursor, after: &Cursor) -> bool {
+    let first = after.leased_after() + 1;
+    before.lease.as_ref().is_some_and(|lease| lease.batch_end >= first)
+        && after.hinted_at().is_none()
+        && (after.blocked_by, after.replay_at) == (None, before.replay_at)
+        && after.deliveries.attempts_of(first) >= before.deliveries.attempts_of(first).max(1)
 }
 
 /// Calls [`position::move_all`], and updates the hints.

@@ -54,7 +54,8 @@ pub struct Cursor {
     pub deliveries: DeliveryCounts,
     /// Time at which the group's oldest unfinished message first failed, or `None` if it has not failed.
     pub failing_since: Option<Timestamp>,
-    /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed.
+    /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed. After a lease has
+    /// given messages back without a pause, it is the time of that.
     pub not_before: Option<Timestamp>,
     /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. The
     /// delivery hint that a cursor refers to may no longer exist, because another transaction may have replaced or

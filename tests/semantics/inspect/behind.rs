@@ -2,6 +2,7 @@
 
 use crate::inspect::job_lists::{POP, fail};
 use crate::support::Db;
+use std::time::Duration;
 
 const ALARMS: &str =
     "SELECT a ->> 'kind', a ->> 'count', a ->> 'reason' FROM json_array_elements(queen.status() -> 'attention') a";
@@ -48,6 +49,38 @@ async fn a_job_that_runs_long_or_rests_raises_no_alarm() {
     assert_eq!(db.rows(ALARMS).await, "");
     db.run(&end_pause(301)).await;
     assert!(db.rows(ALARMS).await.starts_with("behind|1|"));
+}
+
+#[queen_tests::on_both_engines]
+async fn messages_that_are_given_back_are_due_from_then_on() {
+    let (db, clock) = Db::with_clock().await;
+    for (way, ids, expected) in
+        [("lease", "a b", "2|2"), ("expiry", "a b", "2|2"), ("retry", "a", "1|2"), ("failed", "a", "1|2")]
+    {
+        let queue = way;
+        db.create_as_queen_mq(queue).await;
+        db.push(queue, ids).await;
+        db.retry_at_once(queue).await;
+        let batch = db.pop(&format!("'{queue}', 'g', 2, lease_seconds => 3600")).await;
+        clock.advance(Duration::from_secs(3000));
+        match way {
+            "lease" => db.run(&format!("SELECT queen.release('{}')", batch.lease)).await,
+            "expiry" => clock.advance(Duration::from_secs(600)),
+            status => _ = db.ack(&batch, "a", status).await,
+        }
+        clock.advance(Duration::from_secs(120));
+        let minutes = "round(extract(epoch FROM clock_timestamp() - due_since) / 60)";
+        let due = format!("SELECT due, {minutes} FROM queen.depths() WHERE queue = '{queue}' AND consumer_group = 'g'");
+        assert_eq!(db.rows(&due).await, expected, "{way}");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_message_behind_a_released_one_stays_due_from_its_push() {
+    let db = with_backlog("{}").await;
+    db.run("SELECT queen.release(lease_id) FROM queen.pop('q', 'g', 1)").await;
+    let due = "SELECT due, due_since < now() - interval '5 min' FROM queen.depths() WHERE consumer_group = 'g'";
+    assert_eq!(db.rows(due).await, "3|t");
 }
 
 #[queen_tests::on_both_engines]

@@ -1,7 +1,6 @@
 //! A message whose delivery was given back is still the one that lists show, and that `fail_jobs` takes.
 
 use crate::support::{Db, PRESETS, Preset, jobs, quote};
-use queen_tests::by_engine;
 use serde_json::json;
 
 /// Pushes `a`, `b` and `c`, pops one message, and gives it back.
@@ -26,11 +25,11 @@ async fn expect_retrying(db: &Db, ids: &str, case: &str) {
 
 #[queen_tests::on_both_engines]
 async fn a_retried_message_is_retrying_until_its_next_delivery_and_a_released_one_only_in_its_pause() {
-    for (preset, without_delay) in [(Preset::Recommended, "a"), (Preset::QueenMq, by_engine("", "a"))] {
+    for preset in PRESETS {
         for (status, delay, retrying) in [
             ("retry", Some(3600), "a"),
             ("retry", Some(1), "a"),
-            ("retry", None, without_delay),
+            ("retry", None, "a"),
             ("release", Some(3600), "a"),
             ("release", Some(1), ""),
             ("release", None, ""),

@@ -55,7 +55,9 @@ impl Due {
                 continue;
             }
             let since = match &progress.ordered {
-                Some(cursor) => cursor.hinted_at().filter(|_| delivery.first == cursor.leased_after() + 1),
+                Some(cursor) => {
+                    cursor.hinted_at().filter(|&end| end <= now || delivery.first == cursor.leased_after() + 1)
+                }
                 // A cancel lists the unread messages before its own. They have been due since they were stored.
                 None => Some(delivery.due_at).filter(|&time| time > now || !delivery.is_unread()),
             };
