@@ -362,15 +362,7 @@ arguments! {
 
 pub fn push_batch(call: &Call, args: PushBatchArguments<'_>) -> Result<Datum> {
     let items = request::parse_push_items(args.items.0)?;
-    if let Some(key) = request::ignored_options(args.items.0).first() {
-        report::warning!("push_batch ignores the key {key}; use queen.push_items, which obeys it");
-    }
     let results = push_now(&Tables::default(), settings::tenant()?, items, Interface::Sql)?;
-    let duplicates = results.iter().filter(|(_, pushed)| pushed.duplicate);
-    let duplicates = duplicates.filter_map(|(push, _)| push.transaction_id.as_deref());
-    if let Some(warning) = request::duplicate_warning(args.items.0, duplicates) {
-        report::warning!("{warning}");
-    }
     let mut rows = call.rows();
     for (n, (push, pushed)) in results.iter().enumerate() {
         let mut buffer = [0; 36];

@@ -171,18 +171,6 @@ async fn configure_accepts_a_name_near_an_option_unless_a_value_would_be_lost() 
 }
 
 #[tokio::test]
-async fn a_push_names_the_options_that_only_sql_obeys() {
-    let (http, queue) = (shared_sidecar(), unique_queue());
-    let plain = json!({"queue": queue, "payload": {"deliverAt": "is only data"}});
-    let later = json!({"queue": queue, "payload": 1, "delaySeconds": 60, "timerKey": "k", "deliverAt": null});
-    for (items, named) in [(json!([plain]), ""), (json!([plain, later]), "delaySeconds, timerKey")] {
-        assert_eq!(ignored(&http.post("/api/v1/push", &json!({"items": items})).await), named);
-        let operations = json!({"operations": [{"type": "push", "items": items}]});
-        assert_eq!(ignored(&http.post("/api/v1/transaction", &operations).await), named);
-    }
-}
-
-#[tokio::test]
 async fn an_option_that_lacks_its_unit_gets_a_warning() {
     let body = json!({"queue": unique_queue(), "options": {"rateLimit": 100, "ratePeriod": 60}});
     let answer = shared_sidecar().post("/api/v1/configure", &body).await;

@@ -68,7 +68,7 @@ mod session_defaults;
 mod settings;
 mod shutdown;
 mod single_sign_on;
-mod snake_case_ids;
+mod slips;
 mod statements;
 mod stored_texts;
 mod tenancy;

@@ -92,7 +92,7 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
                 part => part,
             };
             let is_job = path.starts_with("/api/v1/job") && !path.contains("/matching");
-            let more = if is_job { "&state=scheduled&text=later&consumerGroup=g" } else { "" };
+            let more = if is_job { "&state=scheduled&text=later&consumerGroup=g&group=g" } else { "" };
             let more = if path.ends_with("/key-history") { &key } else { more };
             let url = format!("{}?{query}{more}", path.split('/').map(value).collect::<Vec<_>>().join("/"));
             for (method, operation) in methods.as_object().unwrap() {

@@ -164,10 +164,10 @@ async fn a_push_beside_a_completion_that_settles_nothing_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_transaction_says_that_it_ignores_the_delay_of_an_acknowledgment() {
+async fn a_transaction_obeys_the_delay_of_an_acknowledgment() {
     let (http, q) = (crate::shared_sidecar(), crate::unique_queue());
-    http.push(&q, &[json!({"delay": 1})]).await;
-    for (delay, ignored) in [(json!(30), Some("delay")), (Value::Null, None)] {
+    http.push(&q, &[json!(1)]).await;
+    for delay in [Value::Null, json!(3600)] {
         let message = &http.pop(&q, "").await[0];
         let ack = json!({
             "type": "ack", "status": "retry", "delay": delay, "transactionId": message["transactionId"],
@@ -175,6 +175,6 @@ async fn a_transaction_says_that_it_ignores_the_delay_of_an_acknowledgment() {
         });
         let response = http.post("/api/v1/transaction", &json!({"operations": [ack]})).await;
         assert_eq!(response.expect(200)["success"], true);
-        assert_eq!(response.headers.get("x-queen-ignored").map(|names| names.to_str().unwrap()), ignored);
     }
+    assert_eq!(http.pop(&q, "").await.len(), 0);
 }

@@ -98,7 +98,7 @@ async fn what_has_no_effect_is_named_in_a_header() {
     for (path, ignored) in [
         ("/api/v1/analytics/worker-metrics?from=1h", "from=1h"),
         ("/api/v1/consumer-groups/lagging?minLagSeconds=5m", "minLagSeconds=5m"),
-        ("/api/v1/dlq?limit=1.000&group=g&offset=-1", "group, limit=1.000, offset=-1"),
+        ("/api/v1/dlq?limit=1.000&partition=p&offset=-1", "partition, limit=1.000, offset=-1"),
         ("/api/v1/dlq/list?limit=1&limit=2", "limit=1"),
         ("/api/v1/dlq?limit=5&queue=q", ""),
     ] {
@@ -152,21 +152,4 @@ async fn configure_refuses_a_slip_and_lists_other_unknown_options() {
     let answer = http.post("/api/v1/configure", &body).await.expect(200);
     assert_eq!(answer["ignored"], json!(["colour", "leaseTime"]));
     assert_eq!((&answer["options"]["retryLimit"], &answer["options"]["requireApproval"]), (&json!(1), &json!(true)));
-}
-
-#[tokio::test]
-async fn a_push_takes_the_transaction_id_as_its_answer_spells_it() {
-    let (http, queue) = (shared_sidecar(), unique_queue());
-    let item = json!({"type": "push", "queue": queue, "payload": 1, "transaction_id": "order-1"});
-    for status in ["queued", "duplicate"] {
-        assert_eq!(http.post("/api/v1/push", &json!({"items": [item]})).await.expect(201)[0]["status"], status);
-    }
-    for operation in [item.clone(), json!({"type": "push", "items": [item]})] {
-        http.post("/api/v1/transaction", &json!({"operations": [operation]})).await;
-    }
-    assert_eq!(http.pop(&queue, "").await.len(), 1);
-    for (id, second) in [(json!(123), "duplicate"), (json!(""), "queued"), (json!({}), "queued")] {
-        let item = json!({"queue": queue, "payload": 1, "transaction_id": id});
-        assert_eq!(http.post("/api/v1/push", &json!({"items": [item, item]})).await.expect(201)[1]["status"], second);
-    }
 }

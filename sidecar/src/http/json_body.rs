@@ -6,6 +6,7 @@ use crate::http::unread_input::{Effect, Given};
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use queen_core::input;
+use queen_core::input::slips::Misplaced;
 use queen_core::names;
 use queen_core::payload::{self, PayloadError};
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -55,7 +56,27 @@ pub fn object<'a, const N: usize>(
     body: &'a str,
     names: &'static [&'static str; N],
 ) -> Result<[Option<&'a str>; N], Problem> {
-    let fields = payload::read_object(body, names).map_err(|error| {
+    limited_fields(body, names, payload::read_object(body, names))
+}
+
+/// Reads a JSON object like [`object`], but refuses misspelt keys and the `misplaced` ones.
+pub fn checked_object<'a, const N: usize>(
+    body: &'a str,
+    names: &'static [&'static str; N],
+    misplaced: &[Misplaced],
+) -> Result<[Option<&'a str>; N], Problem> {
+    match payload::read_checked(body, names, misplaced) {
+        Ok((_, Some(slip))) => Err(Problem::bad_body(slip)),
+        read => limited_fields(body, names, read.map(|(fields, _)| fields)),
+    }
+}
+
+fn limited_fields<'a, const N: usize>(
+    body: &str,
+    names: &'static [&'static str; N],
+    read: Result<[Option<&'a str>; N], PayloadError>,
+) -> Result<[Option<&'a str>; N], Problem> {
+    let fields = read.map_err(|error| {
         if body.trim_start().starts_with('{') {
             return bad_payload(error);
         }
@@ -86,16 +107,17 @@ pub fn optional_object<'a, const N: usize>(
     if is_left_out(text) { Ok([None; N]) } else { object(text, names) }
 }
 
-/// Reads a JSON object like [`optional_object`], and names its unknown keys to the client. Refuses one that asks for a
-/// dry run of a change.
+/// Reads a JSON object like [`optional_object`], and names its unknown keys to the client. Refuses one that is misspelt,
+/// or asks for a dry run of a change.
 pub fn lenient_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
     effect: Effect,
     remarks: &Remarks,
 ) -> Result<[Option<&'a str>; N], Problem> {
-    let fields = optional_object(body, names)?;
-    for (key, value) in unknown_members(text(body)?, names) {
+    let body = text(body)?;
+    let fields = if is_left_out(body) { [None; N] } else { checked_object(body, names, &[])? };
+    for (key, value) in unknown_members(body, names) {
         if !effect.may_ignore(&key, &Given::of_json(value.get()), &[]) {
             return Err(Problem::bad_body("this route has no dry run; nothing was changed"));
         }

@@ -1,4 +1,4 @@
-//! The rule for input that a route does not read: refuse only what could be meant to narrow or prevent the change.
+//! The rule for input that a route does not read: refuse what could be meant to narrow or prevent the change.
 //!
 //! Clients of Queen MQ expect unknown input to be ignored. But ignoring a misspelt filter would widen a delete, and
 //! ignoring `dryRun` would make a change that the client has ruled out.
@@ -67,7 +67,7 @@ impl<'a> Given<'a> {
         Given::of_text(payload::text(json).unwrap_or(json.into()))
     }
 
-    fn is_off(&self) -> bool {
+    pub fn is_off(&self) -> bool {
         matches!(self, Given::Text(text) if text == "null" || flag::read(text) == Ok(false))
     }
 }

@@ -1,5 +1,5 @@
 //! Applies [the rule for unread input](crate::http::unread_input) to the query parameters of every route, and to the
-//! body of a route that deletes, discards or seeks. What it does not refuse, it names in a header.
+//! body of a route that deletes, discards or seeks. Also refuses [slips](queen_core::input::slips). What it does not refuse, it names in a header.
 
 use super::known_input::{self, KnownInput};
 use crate::error::Problem;
@@ -11,11 +11,19 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
+use queen_core::input::slips::{Misplaced, Slip};
 use queen_core::names;
+use queen_core::request::PUSH_OPTIONS;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 type Input<'a> = Vec<(String, Given<'a>)>;
+
+const POP_PARTITION: Misplaced =
+    Misplaced { names: &["partition"], advice: "pop one partition at /api/v1/pop/queue/{queue}/partition/{partition}" };
+/// How SQL and answers name some parameters of lists. In a body, these names can be the client's own.
+const LIST_SYNONYMS: [(&str, &str); 4] =
+    [("failure_class", "class"), ("error_code", "code"), ("max_rows", "limit"), ("queueName", "queue")];
 
 pub fn check(request: &Parts, body: &Bytes, remarks: &Remarks) -> Result<(), Problem> {
     let Some(path) = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str) else { return Ok(()) };
@@ -39,6 +47,10 @@ pub fn check(request: &Parts, body: &Bytes, remarks: &Remarks) -> Result<(), Pro
             if !effect.may_ignore(name, given, &obeyed) {
                 return Err(refuse(&unknown(name, &known.parameters)));
             }
+            if effect != Effect::Destroys && *given != Given::Empty {
+                check_spelling(name, given, path, known, &last)?;
+                check_place(name, given, known, body)?;
+            }
             remarks.ignore(name);
         } else if let Given::Text(value) = given
             && last.get(name.as_str()) != Some(&given)
@@ -56,6 +68,48 @@ pub fn check(request: &Parts, body: &Bytes, remarks: &Remarks) -> Result<(), Pro
         remarks.ignore(key);
     }
     Ok(())
+}
+
+/// Refuses an unknown parameter that stands for a known one, unless the route gets that value or the right name anyway.
+fn check_spelling(
+    name: &str,
+    given: &Given<'_>,
+    path: &str,
+    known: &KnownInput,
+    last: &HashMap<&str, &Given<'_>>,
+) -> Result<(), Problem> {
+    let misplaced: &[Misplaced] = match path {
+        "/api/v1/pop" | "/api/v1/pop/queue/{queue}" => &[POP_PARTITION],
+        "/api/v1/push" => &[PUSH_OPTIONS],
+        _ => &[],
+    };
+    let synonym =
+        LIST_SYNONYMS.iter().find(|(other, meant)| *other == name && known.parameters.iter().any(|p| p == meant));
+    let slip =
+        synonym.map(|(_, meant)| Slip::Misspelt(meant)).or_else(|| Slip::find(name, &known.parameters, misplaced));
+    let is_obeyed = |meant: &str| {
+        let is_default = |(parameter, value): &(String, String)| parameter == meant && *given == Given::of_text(value);
+        last.get(meant).is_some_and(|right| **right != Given::Empty) || known.defaults.iter().any(is_default)
+    };
+    // The path of a pop can have the `partition` that is near its parameter `partitions`.
+    let repeats_path = name == "partition" && path.ends_with("{partition}");
+    match slip {
+        Some(Slip::Misspelt(meant)) if repeats_path || is_obeyed(meant) => Ok(()),
+        Some(slip) => Err(refuse(&slip.problem("parameter", name))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a parameter that the route reads only from the body, unless the body has it, too.
+fn check_place(name: &str, given: &Given<'_>, known: &KnownInput, body: &Bytes) -> Result<(), Problem> {
+    let Some(Slip::Misspelt(key)) = Slip::find(name, &known.keys, &[]) else { return Ok(()) };
+    let members = json_body::unknown_members(json_body::text(body)?, &[]);
+    if (key == "dryRun" && given.is_off())
+        || members.iter().any(|(member, value)| member == key && value.get() != "null")
+    {
+        return Ok(());
+    }
+    Err(refuse(&format!("the parameter {:?} is not supported here; put {key:?} into the body", names::cut(name, 64))))
 }
 
 fn parameters(uri: &Uri) -> Input<'static> {

@@ -7,23 +7,55 @@ use crate::http::json_body;
 use crate::metrics::Operation;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use queen_core::names;
+use queen_core::input::slips::Misplaced;
 use queen_core::request::{self, AckItem};
+use queen_core::{names, payload};
 use serde_json::Value;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The consumer group for clients that name none.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
+const BATCH_KEYS: Misplaced = Misplaced { names: &["acknowledgments"], advice: "send a list to /api/v1/ack/batch" };
+const ITEM_KEYS: Misplaced =
+    Misplaced { names: &["status", "error", "delay", "leaseId"], advice: "put it into each acknowledgment" };
+
 pub async fn one(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
-    let [group] = json_body::object(text, &["consumerGroup"])?;
+    let [group] = json_body::checked_object(text, &["consumerGroup"], &[BATCH_KEYS])?;
     ack(&context, group, &format!("[{text}]")).await
 }
 
 pub async fn batch(context: Context, body: Bytes) -> HandlerResult {
-    let [group, acks] = json_body::object(json_body::text(&body)?, &["consumerGroup", "acknowledgments"])?;
-    ack(&context, group, acks.unwrap_or("[]")).await
+    let keys = &["consumerGroup", "acknowledgments"];
+    let [group, acks] = json_body::checked_object(json_body::text(&body)?, keys, &[ITEM_KEYS])?;
+    let acks = acks.unwrap_or("[]");
+    check_own_groups(acks, group)?;
+    ack(&context, group, acks).await
+}
+
+/// Refuses an acknowledgment that names another group than its batch. Unless it has a lease id, it would settle the message
+/// for the batch's group.
+fn check_own_groups(acks: &str, group: Option<&str>) -> Result<(), Problem> {
+    // Searching the text is much cheaper than parsing it again.
+    if !acks.contains("\"consumerGroup\"") {
+        return Ok(());
+    }
+    let name = |raw: Option<&str>| raw.and_then(payload::text).filter(|name| !name.is_empty()).map(Cow::into_owned);
+    let group = name(group).unwrap_or_else(|| QUEUE_MODE.to_owned());
+    let own_group = |ack: &RawValue| {
+        let [own, lease] = payload::read_object(ack.get(), &["consumerGroup", "leaseId"]).ok()?.map(name);
+        own.filter(|_| lease.is_none())
+    };
+    let acks: Vec<&RawValue> = serde_json::from_str(acks).unwrap_or_default();
+    match acks.into_iter().position(|ack| own_group(ack).is_some_and(|own| own != group)) {
+        Some(index) => Err(Problem::bad_body(format!(
+            "acknowledgments[{index}]: a batch has one consumerGroup; name it beside acknowledgments"
+        ))),
+        None => Ok(()),
+    }
 }
 
 async fn ack(Context { app, caller, .. }: &Context, group: Option<&str>, acks: &str) -> HandlerResult {

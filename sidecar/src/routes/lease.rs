@@ -3,7 +3,7 @@
 use super::context::{Context, HandlerResult, ok};
 use crate::database::Statement;
 use crate::error::CallError;
-use crate::http::ids;
+use crate::http::{ids, json_body};
 use axum::extract::Path;
 use bytes::Bytes;
 use queen_core::input::number;
@@ -14,9 +14,10 @@ const EXTEND: Statement = "SELECT queen.renew_lease_json($1, $2)";
 const DEFAULT_SECONDS: i64 = 60;
 
 pub async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) -> HandlerResult {
-    // Queen MQ renews the lease whatever the body is, and a worker must not lose its lease over it.
+    // Queen MQ renews the lease even if it cannot read the body, and a worker must not lose its lease over that.
     let remarks = &context.caller.remarks;
-    let [asked] = context.members(&body, &["seconds"]).inspect_err(|_| remarks.ignore("body")).unwrap_or_default();
+    let is_object = json_body::optional_object(&body, &[]).inspect_err(|_| remarks.ignore("body")).is_ok();
+    let [asked] = if is_object { context.members(&body, &["seconds"])? } else { [None] };
     let seconds = asked.and_then(|asked| {
         whole_seconds(asked).or_else(|| {
             remarks.ignore_value("seconds", asked);

@@ -4,14 +4,14 @@ use super::context::{Context, HandlerResult, json};
 use crate::batching::Push;
 use crate::database::Statement;
 use crate::error::{CallError, Problem};
-use crate::http::caller::Caller;
 use crate::http::json_body;
 use crate::maintenance_mode::BufferedPush;
 use crate::metrics::Operation;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use queen_core::input::slips::Misplaced;
 use queen_core::names::{self, NameError};
-use queen_core::request::{PushItem, duplicate_warning, ignored_options, parse_http_items};
+use queen_core::request::{PUSH_OPTIONS, PushItem, parse_http_items};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -21,6 +21,9 @@ use uuid::Uuid;
 /// Unlike the functions `*_json`, `configure` gives a new queue the recommended preset.
 const CREATE_RECOMMENDED: Statement = "SELECT count(queen.configure(n.queue))::text FROM unnest($1::text[]) n(queue) \
      WHERE NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = n.queue)";
+
+const ITEM_KEYS: Misplaced =
+    Misplaced { names: &["partition", "transactionId", "headers"], advice: "put it into each item" };
 
 #[derive(Serialize)]
 struct Pushed<'a> {
@@ -35,7 +38,7 @@ struct Pushed<'a> {
 }
 
 pub async fn push(context: Context, body: Bytes) -> HandlerResult {
-    let [items] = json_body::object(json_body::text(&body)?, &["items"])?;
+    let [items] = json_body::checked_object(json_body::text(&body)?, &["items"], &[ITEM_KEYS, PUSH_OPTIONS])?;
     let list = items.ok_or_else(|| Problem::bad_body("items is missing"))?;
     let items = parse_http_items(list).map_err(json_body::bad_payload)?;
     items.iter().enumerate().try_for_each(|(n, item)| check(item).map_err(|error| bad_name(n, &error)))?;
@@ -48,7 +51,7 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
     }
     create_queues(&context, &items).await?;
     if app.maintenance_mode.must_buffer().await {
-        return buffer(&context, list, items).await;
+        return buffer(&context, items).await;
     }
     let pushed = app.pushes.submit(Push::request(caller, &items)).await;
     app.push_grants.note(&caller.scope(), items.iter().map(|item| &*item.queue), &pushed);
@@ -63,7 +66,7 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
         status: if pushed.duplicate { "duplicate" } else { "queued" },
         offset: Some(pushed.offset),
     });
-    created(caller, list, &results.collect::<Vec<_>>())
+    respond(StatusCode::CREATED, &results.collect::<Vec<_>>())
 }
 
 /// Creates the missing queues with the recommended preset if the client asks for it, as the web console does.
@@ -77,16 +80,6 @@ async fn create_queues(context: &Context, items: &[PushItem<'_>]) -> Result<(), 
     let queues = Vec::from_iter(items.iter().map(|item| item.queue.to_string()).collect::<BTreeSet<_>>());
     context.change(CREATE_RECOMMENDED, &[&queues]).await?;
     Ok(())
-}
-
-/// Responds to a push of the JSON array `list`.
-fn created(caller: &Caller, list: &str, results: &[Pushed<'_>]) -> HandlerResult {
-    let duplicates = results.iter().filter(|pushed| pushed.status == "duplicate").map(|pushed| pushed.transaction_id);
-    if let Some(warning) = duplicate_warning(list, duplicates) {
-        caller.remarks.warn(warning);
-    }
-    ignored_options(list).into_iter().for_each(|key| caller.remarks.ignore(key));
-    respond(StatusCode::CREATED, results)
 }
 
 fn check(item: &PushItem<'_>) -> Result<(), NameError> {
@@ -112,7 +105,7 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
 /// Buffers pushed messages on disk while the sidecar is in maintenance mode. Gives each message a deduplication key
 /// (`transaction_id`), so
 /// that the database stores it only once, even if the sidecar sends it twice.
-async fn buffer(Context { app, caller, .. }: &Context, list: &str, mut items: Vec<PushItem<'_>>) -> HandlerResult {
+async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     app.push_grants.check(&app.database, &caller.scope(), &items).await?;
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
@@ -124,7 +117,7 @@ async fn buffer(Context { app, caller, .. }: &Context, list: &str, mut items: Ve
         return respond(StatusCode::INTERNAL_SERVER_ERROR, &buffered(&items, &ids, "failed"));
     }
     app.metrics.pushed(caller.tenant, items.iter().map(|item| &*item.queue));
-    created(caller, list, &buffered(&items, &ids, "buffered"))
+    respond(StatusCode::CREATED, &buffered(&items, &ids, "buffered"))
 }
 
 /// Builds the response to a push that was buffered on disk. Buffered messages get provisional ids, because PostgreSQL

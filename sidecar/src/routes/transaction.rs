@@ -42,9 +42,8 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     }
 }
 
-/// Notes the queues that a transaction may have created, and names the statuses and options that it did not obey.
+/// Notes the queues that a transaction may have created, and names its unknown statuses.
 fn review(Context { app, caller, .. }: &Context, text: &str) {
-    queen_core::request::ignored_options_of_transaction(text).into_iter().for_each(|key| caller.remarks.ignore(key));
     for operation in parse_transaction(text).map(|request| request.operations).unwrap_or_default() {
         match operation {
             Operation::Push(item) => app.samples.note_name(caller.tenant, &item.queue),

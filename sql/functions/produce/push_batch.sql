@@ -10,8 +10,8 @@
 --
 -- Arguments:
 --   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
---          required. Other keys are ignored, those of push_items with a warning. If jsonb refuses the headers, pop returns
---          NULL for them. transaction_id stands in for a missing transactionId, with a warning if it makes a duplicate.
+--          required. A misspelt key, such as transaction_id, and the further keys of push_items, such as delaySeconds, are
+--          refused. Other keys are ignored. If jsonb refuses the headers, pop returns NULL for them.
 -- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
 --         partition and offset of the stored message.
 -- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than

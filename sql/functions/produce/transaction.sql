@@ -12,8 +12,8 @@
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
 --               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
---               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
---               a list timers, with operations as in queen.timers_json.
+--               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}, with the further keys
+--               of queen.ack_batch. The object can also have a list timers, with operations as in queen.timers_json.
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
 --         reason and error describe the cause. The result of an acknowledgment has settled and noop, as in queen.ack.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (an

@@ -14,6 +14,7 @@ mod postgresql_casts;
 mod session_defaults;
 mod sidecar_functions;
 pub mod sidecar_queries;
+mod slips;
 mod tenancy;
 mod typed_input;
 mod vectors;

@@ -171,11 +171,3 @@ async fn text_that_is_no_array_is_named() {
         assert!(state == "QN008" && message.contains(advice), "{message}");
     }
 }
-
-#[tokio::test]
-async fn push_batch_warns_of_an_option_that_only_push_items_obeys() {
-    let db = Db::new().await;
-    let warns = |item: &str| db.notices(&format!("SELECT queen.push_batch('[{item}]')")).contains("delaySeconds; use");
-    assert!(warns(r#"{"queue": "q", "payload": 1, "delaySeconds": 60}"#));
-    assert!(!warns(r#"{"queue": "q", "payload": {"delaySeconds": 60}, "deliverAt": null}"#));
-}

@@ -7,7 +7,7 @@ mod indent;
 pub(crate) mod raw;
 
 pub use indent::indent;
-pub use raw::{NO_PARTITION_NAME, not_null, partition_name, read_object, text};
+pub use raw::{NO_PARTITION_NAME, not_null, partition_name, read_checked, read_object, text};
 
 use crate::error::{ErrorKind, into_error};
 use serde_json::value::RawValue;
@@ -68,6 +68,12 @@ pub enum PayloadError {
         /// A similar key, or all keys.
         advice: String,
     },
+    /// An object has a key that is not read, but must not be ignored: see [`crate::input::slips`].
+    #[error("{problem}")]
+    Slip {
+        /// The key, its place, and what to write instead.
+        problem: String,
+    },
     /// One of several requests with acknowledgments is invalid.
     #[error("request {index}: {problem}")]
     Request {
@@ -123,7 +129,7 @@ impl PayloadError {
             Self::NotAList { .. } | Self::NotAnObject { .. } | Self::Item { .. } | Self::Operations { .. } => {
                 ErrorKind::InvalidItems
             }
-            Self::UnknownKey { .. } => ErrorKind::InvalidItems,
+            Self::UnknownKey { .. } | Self::Slip { .. } => ErrorKind::InvalidItems,
             Self::TraceId { .. } => ErrorKind::InvalidId,
             Self::Request { problem, .. } => problem.kind(),
         }

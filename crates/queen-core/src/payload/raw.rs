@@ -4,6 +4,7 @@
 //! unlike those of serde.
 
 use super::PayloadError;
+use crate::input::slips::{Misplaced, Slip};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -14,25 +15,61 @@ use std::fmt;
 ///
 /// `convert` gets the index of the object, and for each key in `keys` the raw text of its value, or `None` if the key
 /// is missing. If a key occurs several times, its last value is used. `what` is the name of the array in error
-/// messages.
+/// messages. Other keys are ignored, unless they are [slips](crate::input::slips).
 pub(crate) fn list<'a, const N: usize, T>(
     json: &'a str,
     what: &'static str,
     keys: &'static [&'static str; N],
     convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
 ) -> Result<Vec<T>, PayloadError> {
-    list_with(json, what, Keys { known: keys, first_unknown: None }, convert)
+    list_without(json, what, keys, &[], convert)
+}
+
+/// Reads an array like [`list`], and also refuses the `misplaced` keys.
+pub(crate) fn list_without<'a, const N: usize, T>(
+    json: &'a str,
+    what: &'static str,
+    keys: &'static [&'static str; N],
+    misplaced: &[Misplaced],
+    mut convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
+) -> Result<Vec<T>, PayloadError> {
+    let check = SlipCheck { misplaced, problem: OnceCell::new() };
+    list_with(json, what, Keys { known: keys, others: Others::Checked(&check) }, |index, fields| {
+        match check.problem.get() {
+            Some(problem) => Err(slip_in(what, index, problem)),
+            None => convert(index, fields),
+        }
+    })
+}
+
+/// Returns the error for a slip in an element of the array `what`.
+pub(crate) fn slip_in(what: &str, index: usize, problem: &str) -> PayloadError {
+    PayloadError::Slip { problem: format!("{what}[{index}]: {problem}") }
 }
 
 /// The keys to read from an object.
 #[derive(Clone, Copy)]
 pub(crate) struct Keys<'u, const N: usize> {
     pub known: &'static [&'static str; N],
-    /// Gets the first other key, before its object is converted.
-    pub first_unknown: Option<&'u OnceCell<String>>,
+    pub others: Others<'u>,
 }
 
-/// Reads an array like [`list`], and can report an unknown key.
+/// What happens to the other keys of an object, before it is converted.
+#[derive(Clone, Copy)]
+pub(crate) enum Others<'u> {
+    Ignored,
+    Checked(&'u SlipCheck<'u>),
+    /// The cell gets the first one.
+    Reported(&'u OnceCell<String>),
+}
+
+pub(crate) struct SlipCheck<'u> {
+    misplaced: &'u [Misplaced],
+    /// Describes the first slip whose value would be lost.
+    problem: OnceCell<String>,
+}
+
+/// Reads an array like [`list`], but leaves the other keys to the caller.
 pub(crate) fn list_with<'a, const N: usize, T>(
     json: &'a str,
     what: &'static str,
@@ -60,8 +97,24 @@ pub fn read_object<'a, const N: usize>(
     json: &'a str,
     keys: &'static [&'static str; N],
 ) -> Result<[Option<&'a str>; N], PayloadError> {
+    object_with(json, Keys { known: keys, others: Others::Ignored })
+}
+
+/// Reads a JSON object like [`read_object`]. Also describes its first [slip](crate::input::slips), for which the caller
+/// should refuse it.
+pub fn read_checked<'a, const N: usize>(
+    json: &'a str,
+    keys: &'static [&'static str; N],
+    misplaced: &[Misplaced],
+) -> Result<([Option<&'a str>; N], Option<String>), PayloadError> {
+    let check = SlipCheck { misplaced, problem: OnceCell::new() };
+    let fields = object_with(json, Keys { known: keys, others: Others::Checked(&check) })?;
+    Ok((fields, check.problem.into_inner()))
+}
+
+fn object_with<'a, const N: usize>(json: &'a str, keys: Keys<'_, N>) -> Result<[Option<&'a str>; N], PayloadError> {
     let mut deserializer = serde_json::Deserializer::from_str(json);
-    Fields(Keys { known: keys, first_unknown: None })
+    Fields(keys)
         .deserialize(&mut deserializer)
         .and_then(|fields| deserializer.end().map(|()| fields))
         .map_err(|error| PayloadError::NotAnObject { problem: unquoted(&error) })
@@ -129,19 +182,49 @@ impl<'a, const N: usize> Visitor<'a> for Fields<'_, N> {
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut fields = [None; N];
-        while let Some(field) = map.next_key_seed(Key(self.0))? {
+        let (mut suspect, mut slips) = (None, Vec::<Suspect>::new());
+        while let Some(field) = map.next_key_seed(Key { keys: &self.0, suspect: &mut suspect })? {
             let value: &'a RawValue = map.next_value()?;
             if let Some(slot) = field.and_then(|at| fields.get_mut(at)) {
                 *slot = Some(value.get());
+            } else if let Some(new) = suspect.take()
+                && !new.slip.is_unset(value.get())
+                && slips.iter().all(|earlier| earlier.slip != new.slip)
+            {
+                slips.push(new);
             }
+        }
+        if !slips.is_empty() {
+            self.report(&slips, &fields);
         }
         Ok(fields)
     }
 }
 
+impl<const N: usize> Fields<'_, N> {
+    #[cold]
+    fn report(&self, slips: &[Suspect], fields: &[Option<&str>; N]) {
+        let has =
+            |key: &str| self.0.known.iter().zip(fields).any(|(known, raw)| *known == key && not_null(*raw).is_some());
+        let lost = slips.iter().find(|suspect| !matches!(suspect.slip, Slip::Misspelt(meant) if has(meant)));
+        if let (Others::Checked(check), Some(Suspect { key, slip })) = (self.0.others, lost) {
+            check.problem.get_or_init(|| slip.problem("key", key));
+        }
+    }
+}
+
+/// A key that is a slip, unless its value or the rest of its object shows that nothing is lost.
+struct Suspect {
+    key: String,
+    slip: Slip<'static>,
+}
+
 /// Makes serde read a key of a JSON object as its position in this list, or as `None` if the list does not contain the
 /// key.
-struct Key<'u, const N: usize>(Keys<'u, N>);
+struct Key<'u, const N: usize> {
+    keys: &'u Keys<'u, N>,
+    suspect: &'u mut Option<Suspect>,
+}
 
 impl<'a, const N: usize> DeserializeSeed<'a> for Key<'_, N> {
     type Value = Option<usize>;
@@ -161,15 +244,30 @@ impl<const N: usize> Visitor<'_> for Key<'_, N> {
     // Reads the key of a JSON object as bytes, because a key with a lone surrogate is valid JSON, but not valid
     // Unicode.
     fn visit_bytes<E: Error>(self, key: &[u8]) -> Result<Self::Value, E> {
-        let position = self.0.known.iter().position(|wanted| wanted.as_bytes() == key);
-        if let (None, Some(unknown)) = (position, self.0.first_unknown) {
-            unknown.get_or_init(|| String::from_utf8_lossy(key).into_owned());
+        let position = self.keys.known.iter().position(|wanted| wanted.as_bytes() == key);
+        if position.is_none() {
+            self.note_other(key);
         }
         Ok(position)
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<Self::Value, E> {
         self.visit_bytes(key.as_bytes())
+    }
+}
+
+impl<const N: usize> Key<'_, N> {
+    #[cold]
+    fn note_other(self, key: &[u8]) {
+        match self.keys.others {
+            Others::Ignored => {}
+            Others::Reported(first) => _ = first.get_or_init(|| String::from_utf8_lossy(key).into_owned()),
+            Others::Checked(check) => {
+                let key = String::from_utf8_lossy(key);
+                let slip = Slip::find(&key, self.keys.known, check.misplaced);
+                *self.suspect = slip.map(|slip| Suspect { key: key.into_owned(), slip });
+            }
+        }
     }
 }
 
@@ -205,14 +303,6 @@ pub fn partition_name(raw: &str) -> Option<Cow<'_, str>> {
 pub(crate) fn partition_or_default(raw: Option<&str>) -> Result<Cow<'_, str>, &'static str> {
     let Some(raw) = not_null(raw) else { return Ok(Cow::Borrowed(crate::names::DEFAULT_PARTITION)) };
     partition_name(raw).ok_or(NO_PARTITION_NAME)
-}
-
-/// Reads the member `transaction_id` of a push, which stands in for `transactionId`. Programs may use this name for data
-/// of their own, so only a text or a number counts, and nothing is refused.
-pub(crate) fn snake_case_id(raw: Option<&str>) -> Option<Cow<'_, str>> {
-    let raw = raw?;
-    let id = if raw.starts_with(|c: char| c.is_ascii_digit()) { Cow::Borrowed(raw) } else { text(raw)? };
-    crate::names::check_transaction_id(&id).is_ok().then_some(id)
 }
 
 /// Returns the text of a JSON string like [`text`], but replaces lone surrogates by U+FFFD.

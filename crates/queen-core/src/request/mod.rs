@@ -4,15 +4,13 @@ mod ack_requests;
 mod acks;
 mod items;
 mod operations;
-mod snake_case_ids;
 mod timers;
 mod warnings;
 
 pub use ack_requests::{AckRequest, parse_ack_requests};
 pub use acks::{AckItem, parse_acks};
-pub use items::{PushItem, PushOptions, ignored_options, ignored_options_of_transaction};
+pub use items::{PUSH_OPTIONS, PushItem, PushOptions};
 pub use items::{parse_http_items, parse_items_with_options, parse_items_with_producer, parse_push_items};
 pub use operations::{Operation, TransactionRequest, parse_transaction};
-pub use snake_case_ids::duplicate_warning;
 pub use timers::{MAX_TIMER_OPERATIONS, TimerMessage, TimerOperation, parse_timers};
 pub use warnings::transaction_warnings;

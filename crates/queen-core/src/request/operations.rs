@@ -1,10 +1,10 @@
 //! Reads the operations of a transaction from JSON.
 
-use super::acks::{self, AckItem};
-use super::items::PushItem;
+use super::acks::{AckItem, parse_acks};
+use super::items::{PUSH_OPTIONS, PushItem};
 use super::timers::{TimerOperation, parse_timers};
+use crate::input::slips::{self, Misplaced};
 use crate::payload::{PayloadError, raw};
-use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
@@ -33,22 +33,11 @@ pub enum Operation<'a> {
     },
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Body<'a> {
-    #[serde(borrow)]
-    operations: Option<&'a RawValue>,
-    #[serde(default)]
-    required_leases: Option<Vec<String>>,
-    #[serde(borrow)]
-    kv: Option<&'a RawValue>,
-    #[serde(borrow)]
-    timers: Option<&'a RawValue>,
-}
+const OPERATION_KEYS: Misplaced = Misplaced { names: &["consumerGroup"], advice: "put it into each acknowledgment" };
 
 /// Returns an error if the list `kv` is neither missing nor empty. Only Queen MQ supports this list.
-fn check_no_kv(list: Option<&RawValue>) -> Result<(), PayloadError> {
-    let text = list.map_or("[]", RawValue::get);
+fn check_no_kv(list: Option<&str>) -> Result<(), PayloadError> {
+    let text = list.unwrap_or("[]");
     let problem = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(inside) if inside.trim().is_empty() => return Ok(()),
         Some(_) => "kv is not supported",
@@ -56,29 +45,6 @@ fn check_no_kv(list: Option<&RawValue>) -> Result<(), PayloadError> {
     };
     Err(PayloadError::Operations { problem: Cow::Borrowed(problem) })
 }
-
-const KEYS: [&str; 20] = [
-    "type",
-    "items",
-    "queue",
-    "payload",
-    "data",
-    "partition",
-    "transactionId",
-    "traceId",
-    "headers",
-    "partitionId",
-    "status",
-    "consumerGroup",
-    "leaseId",
-    "error",
-    "reason",
-    "transaction_id",
-    "job",
-    "traceback",
-    "jobResult",
-    "jobResultError",
-];
 
 /// Reads a transaction of the Queen MQ API: an array of operations, or an object with the keys `operations`,
 /// `requiredLeases` and `timers` (see [`parse_timers`]).
@@ -96,64 +62,51 @@ pub fn parse_transaction(json: &str) -> Result<TransactionRequest<'_>, PayloadEr
     let (list, required_leases, timers) = if json.trim_start().starts_with('[') {
         (json, Vec::new(), Vec::new())
     } else {
-        let body: Body<'_> = serde_json::from_str(json).map_err(|e| PayloadError::Operations {
-            problem: Cow::Owned(format!("not a transaction body: {}", raw::unquoted(&e))),
-        })?;
-        check_no_kv(body.kv)?;
-        let timers = body.timers.map_or(Ok(Vec::new()), |list| parse_timers(list.get()))?;
-        (body.operations.map_or("[]", RawValue::get), body.required_leases.unwrap_or_default(), timers)
+        let no_body =
+            |problem: &str| PayloadError::Operations { problem: format!("not a transaction body: {problem}").into() };
+        let keys = &["operations", "requiredLeases", "kv", "timers"];
+        let (fields, slip) = raw::read_checked(json, keys, &[OPERATION_KEYS, PUSH_OPTIONS])
+            .map_err(|error| no_body(&error.to_string()))?;
+        if let Some(problem) = slip {
+            return Err(PayloadError::Slip { problem });
+        }
+        let [operations, leases, kv, timers] = fields.map(raw::not_null);
+        let leases = serde_json::from_str(leases.unwrap_or("[]"));
+        let leases = leases.map_err(|_| no_body("requiredLeases must be an array of strings"))?;
+        check_no_kv(kv)?;
+        (operations.unwrap_or("[]"), leases, timers.map_or(Ok(Vec::new()), parse_timers)?)
     };
-    let operations = raw::list(list, "operations", &KEYS, operation)?;
+    let elements: Vec<&RawValue> = serde_json::from_str(list).map_err(|error| no_list(raw::unquoted(&error)))?;
+    let operations = elements.iter().enumerate().map(|(index, element)| operation(index, element.get()));
+    let operations = operations.collect::<Result<Vec<_>, _>>()?;
     if operations.is_empty() && timers.is_empty() {
         return Err(NO_OPERATIONS);
     }
     Ok(TransactionRequest { operations: operations.into_iter().flatten().collect(), required_leases, timers })
 }
 
-fn operation<'a>(index: usize, fields: [Option<&'a str>; 20]) -> Result<Vec<Operation<'a>>, PayloadError> {
-    let [
-        kind,
-        items,
-        queue,
-        payload,
-        data,
-        partition,
-        transaction_id,
-        trace_id,
-        headers,
-        partition_id,
-        status,
-        consumer_group,
-        lease_id,
-        error,
-        reason,
-        snake_case_id,
-        job,
-        traceback,
-        result,
-        result_error,
-    ] = fields;
+fn no_list(problem: String) -> PayloadError {
+    PayloadError::NotAList { what: "operations", problem }
+}
+
+fn operation(index: usize, json: &str) -> Result<Vec<Operation<'_>>, PayloadError> {
+    const KEYS: [&str; 9] =
+        ["type", "items", "queue", "payload", "data", "partition", "transactionId", "traceId", "headers"];
+    let ([kind, items, message @ ..], slip) = raw::read_checked(json, &KEYS, &[PUSH_OPTIONS])
+        .map_err(|_| no_list(format!("element {index} is no object")))?;
     match kind.and_then(raw::text).as_deref() {
-        Some("push") => {
-            let flat = [queue, payload, data, partition, transaction_id, trace_id, headers, snake_case_id];
-            match raw::not_null(items) {
-                Some(list) => raw::list(list, "items", &PUSH_KEYS, push),
-                None => push(index, flat).map(|p| vec![p]),
+        Some("push") => match (slip, raw::not_null(items)) {
+            (Some(problem), _) => Err(raw::slip_in("operations", index, &problem)),
+            (None, None) => push(index, message).map(|push| vec![push]),
+            // Each item has its own queue, so one beside them cannot be lost.
+            (None, Some(_)) if message[1..].iter().flatten().any(|json| !slips::is_empty(json)) => {
+                let problem =
+                    "a push with items takes payload, partition, transactionId, traceId and headers only from those";
+                Err(raw::slip_in("operations", index, problem))
             }
-        }
-        Some("ack") => {
-            let fields = [transaction_id, partition_id, status, lease_id, error, reason, job, traceback];
-            let item = AckItem { result: acks::result(result, result_error), ..acks::item(index, fields)? };
-            let consumer_group = match raw::not_null(consumer_group) {
-                Some(raw) => {
-                    let problem = "consumerGroup must be a string";
-                    let name = raw::text(raw).ok_or(PayloadError::Item { what: "operation", index, problem })?;
-                    Some(name.into_owned())
-                }
-                None => None,
-            };
-            Ok(vec![Operation::Ack { item, consumer_group }])
-        }
+            (None, Some(list)) => raw::list_without(list, "items", &PUSH_KEYS, &[PUSH_OPTIONS], push),
+        },
+        Some("ack") => ack(index, json),
         Some("") | None => Err(PayloadError::Operations {
             problem: Cow::Borrowed("every transaction operation needs a `type` of push or ack"),
         }),
@@ -166,11 +119,28 @@ fn operation<'a>(index: usize, fields: [Option<&'a str>; 20]) -> Result<Vec<Oper
     }
 }
 
-const PUSH_KEYS: [&str; 8] =
-    ["queue", "payload", "data", "partition", "transactionId", "traceId", "headers", "transaction_id"];
+/// Reads an acknowledgment with all the keys that [`parse_acks`] knows.
+fn ack(index: usize, json: &str) -> Result<Vec<Operation<'_>>, PayloadError> {
+    let ([group], slip) = raw::read_checked(json, &["consumerGroup"], &[])?;
+    if let Some(problem) = slip {
+        return Err(raw::slip_in("operations", index, &problem));
+    }
+    let no_name = PayloadError::Item { what: "operation", index, problem: "consumerGroup must be a string" };
+    let group = raw::not_null(group).map(|raw| raw::text(raw).map(Cow::into_owned).ok_or(no_name)).transpose()?;
+    let items = parse_acks(&format!("[{json}]")).map_err(|error| match error {
+        PayloadError::Item { what, problem, .. } => PayloadError::Item { what, index, problem },
+        PayloadError::Slip { problem } => {
+            raw::slip_in("operations", index, problem.split_once(": ").map_or(&problem, |(_place, problem)| problem))
+        }
+        error => error,
+    })?;
+    Ok(items.into_iter().map(|item| Operation::Ack { item, consumer_group: group.clone() }).collect())
+}
 
-fn push<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<Operation<'a>, PayloadError> {
-    let [queue, payload, data, partition, transaction_id, trace_id, headers, snake_case_id] = fields;
+const PUSH_KEYS: [&str; 7] = ["queue", "payload", "data", "partition", "transactionId", "traceId", "headers"];
+
+fn push<'a>(index: usize, fields: [Option<&'a str>; 7]) -> Result<Operation<'a>, PayloadError> {
+    let [queue, payload, data, partition, transaction_id, trace_id, headers] = fields;
     let text = |raw: Option<&'a str>, problem| match raw::not_null(raw) {
         Some(raw) => raw::text(raw).map(Some).ok_or(PayloadError::Item { what: "push", index, problem }),
         None => Ok(None),
@@ -192,8 +162,7 @@ fn push<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<Operation<'a>,
             problem,
         })?,
         payload: payload.or(data).unwrap_or("{}"),
-        transaction_id: text(transaction_id, "transactionId must be a string")?
-            .or_else(|| raw::snake_case_id(snake_case_id)),
+        transaction_id: text(transaction_id, "transactionId must be a string")?,
         // Ignore a trace id that is not a UUID, as the Queen MQ API does.
         trace_id: raw::not_null(trace_id)
             .and_then(raw::text)
@@ -260,6 +229,21 @@ mod tests {
         ] {
             assert!(error(json).contains(why), "{json}: {}", error(json));
         }
+    }
+
+    #[test]
+    fn an_acknowledgment_has_the_keys_of_any_other() {
+        let json = r#"[{"type":"ack","status":"failed","delay":1.5,"class":"permanent","code":"c","reason":"r"}]"#;
+        let item = parse_acks(json).unwrap().remove(0);
+        assert!(item.delay.is_some());
+        assert_eq!(operations(json), [Operation::Ack { item, consumer_group: None }]);
+    }
+
+    #[test]
+    fn the_error_of_an_acknowledgment_names_its_operation() {
+        let second = |members: &str| error(&format!(r#"[{{"type":"ack"}},{{"type":"ack",{members}}}]"#));
+        assert!(second(r#""delay":-1"#).starts_with("ack item 1: delay"));
+        assert_eq!(second(r#""lease_id":"l""#), r#"operations[1]: unknown key "lease_id"; did you mean "leaseId"?"#);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Warns of transactions that have not done what their caller probably meant.
 
 use super::operations::{Operation, parse_transaction};
-use super::snake_case_ids;
 use crate::delivery::ack::Status;
 use serde::Deserialize;
 
@@ -11,8 +10,7 @@ const VOID_COMPLETION: &str = "a completed message comes again because it is beh
 
 /// Returns the warnings for a transaction, given its request and its result as JSON.
 pub fn transaction_warnings(request: &str, result: &str) -> impl Iterator<Item = &'static str> {
-    let void = pushes_beside_void_completion(request, result).then_some(VOID_COMPLETION);
-    snake_case_ids::transaction_warning(request, result).into_iter().chain(void)
+    pushes_beside_void_completion(request, result).then_some(VOID_COMPLETION).into_iter()
 }
 
 fn pushes_beside_void_completion(request: &str, result: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Reads the messages of a push from JSON.
 
+use crate::input::slips::Misplaced;
 use crate::names;
 use crate::payload::{PayloadError, raw};
 use crate::types::{FlowId, Micros, TraceId};
@@ -33,38 +34,37 @@ impl<'a> PushItem<'a> {
     }
 }
 
-/// `transaction_id` is how the answer to a push spells `transactionId`.
-const KEYS: [&str; 8] =
-    ["queue", "payload", "partition", "transactionId", "traceId", "headers", "producer", "transaction_id"];
-/// Position of the key `producer` in [`KEYS`].
-const PRODUCER: usize = 6;
+/// The keys of [`PushOptions`] in their spellings. Only [`parse_items_with_options`] reads them, and other pushes refuse them.
+pub const PUSH_OPTIONS: Misplaced = Misplaced {
+    names: &["delaySeconds", "delay", "delayMs", "deliverAt", "timerKey", "uniqueUntil", "flowId"],
+    advice: "use queen.push_items in SQL, or for a later message a timer of /api/v1/timers or of a transaction",
+};
 
 /// Reads a JSON array of objects with the keys `queue`, `payload`, `partition`, `transactionId`, `traceId` and
-/// `headers`. Only `queue` and `payload` are required. Ignores other keys. Treats the value null like a missing key,
-/// except for the payload, which can be null. Returns [`PayloadError`] if the text is not a valid array of messages. If
-/// a message is invalid, the error contains its index.
+/// `headers`. Only `queue` and `payload` are required. Refuses [`PUSH_OPTIONS`] and misspelt keys, and ignores others.
+/// Treats the value null like a missing key, except for the payload, which can be null. Returns [`PayloadError`] if the
+/// text is not a valid array of messages. If a message is invalid, the error contains its index.
 pub fn parse_push_items(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
-    raw::list(json, "items", &KEYS, |index, mut fields| {
-        fields[PRODUCER] = None;
-        item(index, fields)
-    })
+    const KEYS: [&str; 6] = ["queue", "payload", "partition", "transactionId", "traceId", "headers"];
+    raw::list_without(json, "items", &KEYS, &[PUSH_OPTIONS], |index, fields| item(index, fields, None))
 }
 
 /// Reads the messages of a push like [`parse_push_items`], and also the key `producer`. The caller must have
 /// authenticated the producer.
 pub fn parse_items_with_producer(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
-    raw::list(json, "items", &KEYS, item)
+    const KEYS: [&str; 7] = ["queue", "payload", "partition", "transactionId", "traceId", "headers", "producer"];
+    raw::list_without(json, "items", &KEYS, &[PUSH_OPTIONS], |index, [fields @ .., producer]| {
+        item(index, fields, producer)
+    })
 }
 
-/// Reads the messages of a push like [`parse_push_items`], but ignores `traceId`, as the HTTP API does. If a message
+/// Reads the messages of a push like [`parse_push_items`], but ignores `traceId`, as Queen MQ does. If a message
 /// has the key `data` instead of `payload`, the error says that pushes need `payload`.
 pub fn parse_http_items(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
-    const KEYS: [&str; 8] =
-        ["queue", "payload", "partition", "transactionId", "data", "headers", "producer", "transaction_id"];
-    raw::list(json, "items", &KEYS, |index, mut fields| {
+    const KEYS: [&str; 6] = ["queue", "payload", "partition", "transactionId", "data", "headers"];
+    raw::list_without(json, "items", &KEYS, &[PUSH_OPTIONS], |index, mut fields| {
         let data = fields[4].take();
-        fields[PRODUCER] = None;
-        match item(index, fields) {
+        match item(index, fields, None) {
             Err(PayloadError::NoPayload { index }) if data.is_some() => {
                 let problem = "payload is missing (the key data, which pops return, is called payload here)";
                 Err(PayloadError::Item { what: "push", index, problem })
@@ -110,14 +110,14 @@ pub fn parse_items_with_options(json: &str) -> Result<Vec<(PushItem<'_>, PushOpt
         "flowId",
     ];
     let (unknown, mut complete) = (OnceCell::new(), 0);
-    let keys = raw::Keys { known: &KEYS, first_unknown: Some(&unknown) };
+    let keys = raw::Keys { known: &KEYS, others: raw::Others::Reported(&unknown) };
     let items = raw::list_with(json, "items", keys, |index, fields| {
         if let Some(key) = unknown.get() {
             return Err(unknown_key(index, key, &KEYS));
         }
         complete += 1;
         let [queue, payload, partition, id, trace_id, headers, options @ ..] = fields;
-        let item = item(index, [queue, payload, partition, id, trace_id, headers, None, None])?;
+        let item = item(index, [queue, payload, partition, id, trace_id, headers], None)?;
         Ok((item, push_options(index, options)?))
     });
     items.map_err(|error| match error {
@@ -134,39 +134,6 @@ pub fn parse_items_with_options(json: &str) -> Result<Vec<(PushItem<'_>, PushOpt
         }
         error => error,
     })
-}
-
-/// The keys of [`PushOptions`] that change when a message is stored, whether it is, or what waits for it.
-const OPTION_KEYS: [&str; 5] = ["delaySeconds", "deliverAt", "timerKey", "uniqueUntil", "flowId"];
-
-/// Returns the keys of [`PushOptions`] that the items have, and that [`parse_push_items`] ignores.
-pub fn ignored_options(json: &str) -> Vec<&'static str> {
-    // Searching the text is much cheaper than parsing it again.
-    if !OPTION_KEYS.iter().any(|key| json.contains(key)) {
-        return Vec::new();
-    }
-    let found = raw::list(json, "items", &OPTION_KEYS, |_, fields| Ok(fields.map(|one| raw::not_null(one).is_some())));
-    let found = found.unwrap_or_default();
-    (0..OPTION_KEYS.len()).filter(|&at| found.iter().any(|item| item[at])).map(|at| OPTION_KEYS[at]).collect()
-}
-
-/// Like [`ignored_options`], for the operations of a transaction and their lists of items. An acknowledgment
-/// has no `delay` there.
-pub fn ignored_options_of_transaction(json: &str) -> Vec<&'static str> {
-    #[derive(serde::Deserialize)]
-    struct Request<'a> {
-        #[serde(borrow)]
-        operations: &'a serde_json::value::RawValue,
-    }
-    if !json.contains("delay") && !OPTION_KEYS.iter().any(|key| json.contains(key)) {
-        return Vec::new();
-    }
-    let operations = serde_json::from_str::<Request<'_>>(json).map_or(json, |request| request.operations.get());
-    let lists = raw::list(operations, "operations", &["items"], |_, [items]| Ok(items)).unwrap_or_default();
-    let found: Vec<_> = lists.into_iter().flatten().chain([operations]).flat_map(ignored_options).collect();
-    let delays = raw::list(operations, "operations", &["delay"], |_, [delay]| Ok(raw::not_null(delay).is_some()));
-    let delay = delays.unwrap_or_default().contains(&true).then_some("delay");
-    OPTION_KEYS.into_iter().filter(|key| found.contains(key)).chain(delay).collect()
 }
 
 fn unknown_key(index: usize, key: &str, known: &[&str]) -> PayloadError {
@@ -209,15 +176,18 @@ fn optional_text<'a>(
     raw::text(raw).map(Some).ok_or(PayloadError::Item { what: "push", index, problem })
 }
 
-fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, PayloadError> {
-    let [queue, payload, partition, transaction_id, trace_id, headers, producer, snake_case_id] = fields;
+fn item<'a>(
+    index: usize,
+    fields: [Option<&'a str>; 6],
+    producer: Option<&'a str>,
+) -> Result<PushItem<'a>, PayloadError> {
+    let [queue, payload, partition, transaction_id, trace_id, headers] = fields;
     let invalid = |problem| PayloadError::Item { what: "push", index, problem };
     let text = |raw, problem| optional_text(index, raw, problem);
     let queue = text(queue, "queue must be a string")?.ok_or(invalid("queue is missing"))?;
     let payload = payload.ok_or(PayloadError::NoPayload { index })?;
     let partition = raw::partition_or_default(partition).map_err(invalid)?;
-    let transaction_id =
-        text(transaction_id, "transactionId must be a string")?.or_else(|| raw::snake_case_id(snake_case_id));
+    let transaction_id = text(transaction_id, "transactionId must be a string")?;
     let trace_id = match text(trace_id, "traceId must be a string")? {
         Some(text) => match crate::input::id::read(&text) {
             Ok(id) => Some(id.into()),
