@@ -1447,6 +1447,7 @@ export interface AckOperation {
     jobResultError?: unknown
     job?: unknown
     traceback?: unknown
+    delay?: number | null
     consumerGroup?: string | null
 }
 export interface Configure {

@@ -8,7 +8,7 @@ use crate::error::{CallError, Problem};
 use crate::http::json_body;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use queen_core::request::{Operation, parse_transaction, transaction_warnings};
+use queen_core::request::{Operation, parse_transaction};
 use uuid::Uuid;
 
 const TRANSACTION: Statement = "SELECT queen.transaction_json($1, $2)";
@@ -23,9 +23,6 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
         Ok(result) => {
             context.app.metrics.transacted(context.caller.tenant);
             review(&context, text);
-            for warning in transaction_warnings(text, &result) {
-                context.caller.remarks.warn(warning);
-            }
             Ok(json(StatusCode::OK, result))
         }
         Err(error @ (CallError::Refused { .. } | CallError::WrongVersion(_))) => {

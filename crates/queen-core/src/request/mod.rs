@@ -5,7 +5,6 @@ mod acks;
 mod items;
 mod operations;
 mod timers;
-mod warnings;
 
 pub use ack_requests::{AckRequest, parse_ack_requests};
 pub use acks::{AckItem, parse_acks};
@@ -13,4 +12,3 @@ pub use items::{PUSH_OPTIONS, PushItem, PushOptions};
 pub use items::{parse_http_items, parse_items_with_options, parse_items_with_producer, parse_push_items};
 pub use operations::{Operation, TransactionRequest, parse_transaction};
 pub use timers::{MAX_TIMER_OPERATIONS, TimerMessage, TimerOperation, parse_timers};
-pub use warnings::transaction_warnings;
