@@ -26,7 +26,7 @@ async fn a_transaction_obeys_the_delay_and_the_class_of_an_acknowledgment() {
     for (queue, key, value) in [("later", "delay", json!(3600)), ("dead", "class", json!("permanent"))] {
         db.push(queue, "a").await;
         db.retry_at_once(queue).await;
-        let batch = db.pop(&format!("'{queue}', 'g'")).await;
+        let batch = db.pop(&format!("'{queue}', 'g', subscription_mode => 'all'")).await;
         let ack = json!([{
             "type": "ack", "transactionId": "a", "partitionId": batch.partition_id, "leaseId": batch.lease,
             "consumerGroup": "g", "status": "failed", "error": "e", key: value,
@@ -41,7 +41,7 @@ async fn a_transaction_obeys_the_delay_and_the_class_of_an_acknowledgment() {
 async fn an_acknowledgment_with_a_misspelt_key_settles_nothing() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let batch = db.pop("'q', 'g'").await;
+    let batch = db.pop("'q', 'g', subscription_mode => 'all'").await;
     for (key, value) in [("Status", json!("failed")), ("delay_seconds", json!(60)), ("job_result", json!(1))] {
         let ack =
             json!([{"transactionId": "a", "partitionId": batch.partition_id, "leaseId": batch.lease, key: value}]);

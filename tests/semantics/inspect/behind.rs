@@ -61,7 +61,7 @@ async fn messages_that_are_given_back_are_due_from_then_on() {
         db.create_as_queen_mq(queue).await;
         db.push(queue, ids).await;
         db.retry_at_once(queue).await;
-        let batch = db.pop(&format!("'{queue}', 'g', 2, lease_seconds => 3600")).await;
+        let batch = db.pop(&format!("'{queue}', 'g', 2, lease_seconds => 3600, subscription_mode => 'all'")).await;
         clock.advance(Duration::from_secs(3000));
         match way {
             "lease" => db.run(&format!("SELECT queen.release('{}')", batch.lease)).await,
