@@ -638,7 +638,7 @@ const scenarios = {
         await ada.page.getByLabel("Why did they fail?").fill("late prices")
         await ada.page.getByLabel("What has fixed it?").fill("nothing")
         await ada.click(ada.button("Plan replay of 2 messages"))
-        await ada.see("No message has been replayed yet.")
+        await ada.see("waits for another person")
         assert(sql("SELECT if_overtaken FROM queen.replay_plan WHERE reason = 'late prices'") === "replay", "the plan lacks the decision")
         sql("SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE reason = 'late prices'")
 
@@ -648,6 +648,7 @@ const scenarios = {
         await ada.page.getByLabel("Reason, for the audit log").fill("a number")
         assert(await ada.button("Send corrected message").isDisabled(), "a repair out of order needs no decision")
         await ada.page.getByLabel("Send it after the newer events").check()
+        ada.expectRefusals(403)
         await ada.click(ada.button("Send corrected message"))
         await ada.button("Plan this repair").click()
         await ada.see("waits for another person")
