@@ -5,6 +5,7 @@ heading "A flow pushes one more job when all its members have ended"
 run quiet <<'SQL'
 SELECT queen.declare_jobs('exports');
 SELECT queen.open_flow('exports', '{"job_type": "zip_invoices", "payload": {}}', name => 'invoices of today') AS flow \gset
+SELECT queen.configure_flow(:'flow', stop_on_failure => false); -- also if a member fails
 SELECT queen.push_to_flow(:'flow', 'exports', jsonb_build_object('job_type', 'print_invoice', 'payload', order_id)) FROM invoice;
 SELECT queen.seal_flow(:'flow');
 -- A worker completes three members, and somebody cancels the fourth.

@@ -53,6 +53,7 @@ SELECT queen.schedule('reports', 'close_books', '30 2 * * * Europe/Berlin', job(
 SELECT queen.schedule('customers', 'expire_carts', '* * * * *', job('expire_carts', '{}'));
 
 SELECT queen.open_flow('customers', job('report_statements', '{}'), name => 'monthly statements') AS flow \gset
+SELECT queen.configure_flow(:'flow', stop_on_failure => false);
 SELECT queen.push_to_flow(:'flow', 'statements', job('send_statement', jsonb_build_object('to', 'customer-' || n || '@example.com')))
   FROM generate_series(1, 200) n;
 SELECT queen.seal_flow(:'flow');

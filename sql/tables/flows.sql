@@ -29,7 +29,7 @@ CREATE TABLE queen.flow (
     check_at       timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when counting goes on
     next_member    uuid,                   -- and at which message id
     keeps_members  boolean NOT NULL DEFAULT false,
-    stops_on_failure boolean NOT NULL DEFAULT false,
+    stops_on_failure boolean NOT NULL DEFAULT false,  -- open_flow writes true; this default is for dumps without the column
     is_closed      boolean NOT NULL DEFAULT false,  -- cancelled whole, so it takes no members
     is_stalled     boolean NOT NULL DEFAULT false
 ) USING heap;
@@ -40,7 +40,7 @@ CREATE INDEX flow_ended_at_idx ON queen.flow (ended_at) WHERE ended_at IS NOT NU
 ALTER TABLE queen.flow SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 
--- The members of the flows that keep them, and their replays.
+-- The members of the flows that keep them or stop on a failure, and their replays. A flow that does not keep them deletes the completed ones.
 -- Bounded by: ends with its flow
 -- Dumped: yes
 CREATE TABLE queen.flow_member (
@@ -56,7 +56,8 @@ CREATE TABLE queen.flow_member (
 ) USING heap;
 CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
 CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);
-ALTER TABLE queen.flow_member SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_member SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 ALTER TABLE queen.flow_member REPLICA IDENTITY FULL;
 
 -- The offsets for which flows wait. A flow is counted as soon as its groups have reached this offset; with the pid 0, at

@@ -41,8 +41,8 @@ COMMENT ON COLUMN queen.flows.state IS 'open, sealed, finished (the last job is 
 COMMENT ON COLUMN queen.flows.total IS 'Number of members.';
 COMMENT ON COLUMN queen.flows.unfinished IS 'Members that have not ended, or are not counted yet.';
 COMMENT ON COLUMN queen.flows.completed IS 'Members that a consumer has completed.';
-COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. Only with keeps_members does a replay change that.';
-COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, replaced by their timer_key, or dropped with their queue.';
+COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. With stops_on_failure or keeps_members, a replay changes that.';
+COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, or dropped with their queue.';
 COMMENT ON COLUMN queen.flows.skipped IS 'Members that their group was moved past, or began behind.';
 COMMENT ON COLUMN queen.flows.expired IS 'Members whose deadline has passed, or that retention has deleted first.';
 COMMENT ON COLUMN queen.flows.settled IS 'Members that have ended in a way that queen does not know.';
@@ -51,6 +51,6 @@ COMMENT ON COLUMN queen.flows.sealed_at IS 'When it was sealed or cancelled.';
 COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted after that.';
 COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
 COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
-COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.stops_on_failure IS 'Whether the last job runs only if all members are completed. configure_flow can turn that off.';
 COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;

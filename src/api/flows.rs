@@ -12,7 +12,7 @@ use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::flows::flow::{Options, Settings};
+use crate::tables::flows::flow::{Chosen, Settings};
 use crate::tables::flows::flow_state;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
@@ -74,11 +74,9 @@ arguments! {
 }
 
 pub fn configure_flow(call: &Call, args: ConfigureArguments) -> Result<Datum> {
-    let options = Options {
-        keeps_members: args.keep_members == Some(true),
-        stops_on_failure: args.stop_on_failure == Some(true),
-    };
-    flows::configure(&Tables::default(), settings::tenant()?, args.flow_id, options)?;
+    let keeps_members = args.keep_members == Some(true) || args.stop_on_failure == Some(true);
+    let chosen = Chosen { keeps_members, stops_on_failure: args.stop_on_failure };
+    flows::configure(&Tables::default(), settings::tenant()?, args.flow_id, chosen)?;
     Ok(call.value(args.flow_id.into()))
 }
 

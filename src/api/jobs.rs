@@ -1,7 +1,7 @@
 //! The SQL functions for operators of jobs.
 
 use crate::broker::inspect::received::{Page, Received};
-use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::outcomes::job_id::{self, AfterSkip, Job};
 use crate::broker::settle::run_now;
 use crate::broker::storage::find_message;
 use crate::error::Result;
@@ -60,7 +60,7 @@ pub fn resolve_job(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
             .then(|| job.clone()))
     };
     let asked = Job::new(tenant, args.queue, args.message_id, None);
-    if let Some(job) = job_id::resolve(&tables, &asked, Replacements::Follow, if_present, Option::is_none)? {
+    if let Some(job) = job_id::resolve(&tables, &asked, AfterSkip::Stay, if_present, Option::is_none)? {
         rows.put(&[Value::Text(&job.queue), job.message_id.into()]);
     }
     rows.done()

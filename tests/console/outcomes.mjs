@@ -108,7 +108,7 @@ export function outcomeScenarios({ address, assert, person, until }) {
         async "outcomes: follow a flow to a member's progress and result"(browser) {
             const queue = jobQueue("invoices")
             sql(`SELECT queen.configure('${queue}', '{"deadLetterPayload": "redact", "redactionAllow": ["$.job_type", "$.page"]}')`)
-            const flow = sql(`SELECT queen.open_flow('${queue}', ${jobOf("report", "ada")}, name => 'December')`)
+            const flow = sql(`SELECT queen.configure_flow(queen.open_flow('${queue}', ${jobOf("report", "ada")}, name => 'December'), stop_on_failure => false)`)
             sql(`SELECT queen.push_to_flow('${flow}', '${queue}', ${jobOf("render", "ada")}, transaction_id => 'part-' || n) FROM generate_series(1, 4) n;
                  SELECT queen.seal_flow('${flow}')`)
             for (const status of ["completed", "completed", "dlq"]) settle(queue, status)

@@ -184,8 +184,8 @@ where
     D: Clone + Send + Sync + Into<queen_jobs::Database> + 'static,
     for<'a> &'a D: Connection,
 {
-    let outer = open_flow(db, &Report {}).await.unwrap();
-    let in_outer = FlowOptions::default().name("import").last_job(Options::default().flow(outer));
+    let outer = open_flow_with(db, &Report {}, FlowOptions::default().run_on_failure()).await.unwrap();
+    let in_outer = FlowOptions::default().run_on_failure().name("import").last_job(Options::default().flow(outer));
     let inner = open_flow_with(db, &Report {}, in_outer.clone()).await.unwrap();
     let abandoned = open_flow_with(db, &Report {}, in_outer).await.unwrap();
     cancel(db, Report::QUEUE, abandoned).await.unwrap();
@@ -227,6 +227,58 @@ where
 async fn nested_flows_count_their_members_alike_in_a_database_and_in_memory() {
     check_flows(&Database::new().await.pool).await;
     check_flows(&MemoryBackend::new()).await;
+}
+
+#[derive(Serialize, Deserialize)]
+struct Render {
+    bytes: usize,
+}
+
+impl Job for Render {
+    const NAME: &'static str = "render";
+    const QUEUE: &'static str = "pages";
+}
+
+impl KeepResult for Render {
+    type Output = String;
+}
+
+async fn check_stops<D>(db: &D)
+where
+    D: Clone + Send + Sync + Into<queen_jobs::Database> + 'static,
+    for<'a> &'a D: Connection,
+{
+    let (small, large) = (Render { bytes: 1 }, Render { bytes: 70_000 });
+    let open = async || open_flow(db, &small).await.unwrap();
+    let (debounced, cancelled) = (open().await, open().await);
+    let stopped = open_flow_with(db, &small, FlowOptions::default().stop_on_failure()).await.unwrap();
+    let add = async |job: &Render, options| enqueue_with(db, job, options).await.unwrap();
+    let later = |key, after| Options::default().unique_per_job(key).after(after);
+    let replaced = add(&small, later("a", HOUR).flow(cancelled)).await;
+    add(&small, later("a", HOUR)).await;
+    cancel(db, Render::QUEUE, replaced).await.unwrap();
+    add(&small, later("b", HOUR).flow(debounced)).await;
+    add(&large, later("b", Duration::from_millis(10))).await;
+    let needed = add(&large, Options::default().flow(stopped)).await;
+    for flow in [debounced, cancelled, stopped] {
+        seal_flow(db, flow).await.unwrap();
+    }
+
+    let worker = Worker::new().handle_with_result(async |Render { bytes }, _: Context| Ok("x".repeat(bytes)));
+    let _worker = Running::start(worker, db.clone());
+    for (id, outcome) in
+        [(debounced, JobOutcome::Completed), (cancelled, JobOutcome::Cancelled), (needed, JobOutcome::Dead)]
+    {
+        assert_eq!(Render::result_of(id).wait(db, Duration::from_secs(60)).await.unwrap().outcome, Some(outcome));
+    }
+    wait_for("the count", async || flow_state(db, stopped).await.unwrap().unwrap().counts.dead == 1).await;
+    assert_eq!(flow_state(db, stopped).await.unwrap().unwrap().state, FlowStage::Sealed);
+}
+
+#[tokio::test]
+async fn a_last_job_runs_only_after_success_in_a_database_and_in_memory() {
+    check_stops(&Database::new().await.pool).await;
+    check_stops(&MemoryBackend::new()).await;
 }
 
 #[tokio::test]

@@ -192,6 +192,7 @@ pub const THEMES: [Theme; 19] = [
         weights: &[
             ("push_to_flow", 150),
             ("open_flow", 20),
+            ("debounce_member", 20),
             ("seal_flow", 20),
             ("fire_timers", 40),
             ("cancel_jobs", 30),
@@ -203,6 +204,7 @@ pub const THEMES: [Theme; 19] = [
         phrases: &[
             "push_to_flow push_to_flow consume pop nack push_to_flow sleep maintain seal_flow fire_timers",
             "push_to_flow pop ack_with_result fire_timers seek pop ack_with_result",
+            "debounce_member debounce_member fire_timers cancel seal_flow sleep fire_timers consume fire_timers",
             "push_to_flow reject fire_timers replay_one pop ack_with_result fire_timers drop_group",
             "seal_flow 1:begin 1:push_to_flow consume cancel_jobs fire_timers 1:commit consume fire_timers",
         ],

@@ -253,7 +253,7 @@ async fn the_new_timer_outlasts_whatever_happens_to_the_old_one_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flow_waits_for_its_last_member_and_counts_replaced_ones_as_cancelled() {
+async fn a_flow_waits_for_the_last_replacement_of_its_members() {
     let [a, b] = sessions().await;
     let flow = a.one("SELECT queen.open_flow('last', '{}')").await;
     let member = |n| format!("SELECT queen.push_to_flow('{flow}', 'q', '{n}', delay => '1 h', timer_key => 'k')");
@@ -263,7 +263,7 @@ async fn a_flow_waits_for_its_last_member_and_counts_replaced_ones_as_cancelled(
     b.run("CALL queen.run_timers(60000)").await;
     a.run(&format!("{}; SELECT queen.seal_flow('{flow}'); COMMIT", member(3))).await;
     b.run("CALL queen.run_timers(60000)").await;
-    assert_eq!([b.one(&counts).await, b.one(TIMERS).await], ["(3,1,2)", "k=3"]);
+    assert_eq!([b.one(&counts).await, b.one(TIMERS).await], ["(3,3,0)", "k=3"]);
     a.run(&format!("{}; SELECT queen.cancel_flow('{flow}')", member(4))).await;
     assert_eq!(b.one(TIMERS).await, "");
 }

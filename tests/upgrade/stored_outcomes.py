@@ -12,6 +12,7 @@ def fill_outcomes(db, facts):
         parent = str(db.one("SELECT queen.open_flow('last', '0')"))
         opening = """SELECT queen.open_flow('last', '1', 'p', '{"a": 1}', 'export', %s::uuid, 'g')"""
         flow, cancelled = (str(db.one(opening, parent)) for _ in range(2))
+        db.rows("SELECT queen.configure_flow(%s::uuid, stop_on_failure => false)", flow)
         db.rows("SELECT queen.cancel('last', %s::uuid)", cancelled)
         push = "SELECT message_id FROM queen.push_to_flow(%s::uuid, 'members', '1', transaction_id => %s)"
         ids = {name: str(db.one(push, flow, name)) for name in ("done", "odd", "cancelled", "open", "open")}
@@ -72,7 +73,9 @@ def fill_kept_flow(db, facts):
             db.rows("SELECT queen.push_to_flow(%s::uuid, 'steps', '1', transaction_id => %s)", flow, name)
             lease = db.pop("steps", "g")[0]["lease_id"]
             if result:
-                db.rows("SELECT queen.ack_with_result(%s, %s, %s)", lease, name, result)
+                # Outside a transaction, a result that is no JSON would make the member a dead letter.
+                with db.connection.transaction():
+                    db.rows("SELECT queen.ack_with_result(%s, %s, %s)", lease, name, result)
             else:
                 db.rows("SELECT queen.nack(%s, %s, 'declined', 'dlq')", lease, name)
         db.rows("SELECT queen.seal_flow(%s::uuid)", flow)

@@ -83,6 +83,7 @@ pub async fn a_flow_has_one_last_job_with_the_right_counts_through_a_crash_and_r
 
     let begun = Instant::now();
     let flow = scene.session.one(r#"SELECT queen.open_flow('reports', '{"job_type": "report", "payload": {}}')"#).await;
+    scene.session.run(&format!("SELECT queen.configure_flow('{flow}', stop_on_failure => false)")).await;
     let mut watch = Watch { flow: &flow, deleted: 0 };
     let resting = push(&scene.session, &flow, 0..blocks / 2, "plain").await;
     cancel(&scene.session, &resting).await;

@@ -131,7 +131,7 @@ async def test_example_functions_run(database: psycopg.Connection) -> None:
     async with running(Worker(names["arrival"], names["resize"], names["publish"])):
         with psycopg.connect(URL) as connection:
             assert await asyncio.to_thread(names["ask"], connection) == names["date"](2030, 1, 4)
-            assert await asyncio.to_thread(names["upload"], connection, "Rome", [1, 2]) == "Rome has 2 of 2 photos"
+            assert await asyncio.to_thread(names["upload"], connection, "Rome", [1, 2]) == "Rome has 2 photos"
     schedules = "SELECT count(*) FROM queen.schedules WHERE name IN ('clean_up', 'weekly news')"
     async with running(Worker(names["clean_up"], names["send"])):
         await wait_for(lambda: value(database, schedules) == 2)

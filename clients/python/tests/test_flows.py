@@ -47,6 +47,7 @@ class Album:
 
         self.ends: list[Context] = []
         self.member, self.last, self.database, self.captured = member, last, database, captured
+        self.report = last.with_flow_options(stop_on_failure=False)
 
     async def finish(self, flow_id: UUID) -> Any:
         """Seal and run a flow, and return the counts that its last job has seen."""
@@ -67,7 +68,7 @@ def album(request: pytest.FixtureRequest, database: psycopg.Connection, queue: s
 
 
 async def test_members_count_with_any_option_and_outcome(database: psycopg.Connection, album: Album) -> None:
-    flow_id, now = album.last.open_flow(database), datetime.now(UTC)
+    flow_id, now = album.report.open_flow(database), datetime.now(UTC)
     member = album.member.with_options(flow=str(flow_id))
     for options in [
         {"after": 0.01},
@@ -97,7 +98,7 @@ async def test_members_count_with_any_option_and_outcome(database: psycopg.Conne
 
 
 async def test_members_add_members_and_flows_nest(database: psycopg.Connection, album: Album) -> None:
-    outer = album.last.open_flow(database, "outer")
+    outer = album.report.open_flow(database, "outer")
     inner, dropped = (album.last.with_options(flow=outer).open_flow(database, one) for one in ("inner", "dropped"))
     album.member.with_options(flow=inner).enqueue(database, children=3)
     assert cancel(database, album.last.queue, dropped) == "cancelled"
@@ -132,7 +133,7 @@ async def test_an_empty_flow_ends_with_the_options_of_its_job(database: psycopg.
 async def test_a_flow_can_wait_for_one_group(database: psycopg.Connection, queue: str) -> None:
     album = Album(database, queue, None)
     await Worker(album.member, group="asleep").declare(URL)
-    flow_id = album.last.with_flow_options(group="__QUEUE_MODE__").open_flow(database)
+    flow_id = album.report.with_flow_options(group="__QUEUE_MODE__").open_flow(database)
     for deadline in (None, datetime(2020, 1, 1, tzinfo=UTC)):
         album.member.with_options(flow=flow_id, deadline=deadline).enqueue(database)
     assert await album.finish(flow_id) == FlowCounts(total=2, completed=1, expired=1)
@@ -152,7 +153,7 @@ def test_what_a_flow_cannot_obey_is_refused(database: psycopg.Connection, queue:
 
 
 async def test_a_flow_lists_its_members_and_is_cancelled_whole(album: Album) -> None:
-    database, last = album.database, album.last.with_flow_options(keep_members=True)
+    database, last = album.database, album.report.with_flow_options(keep_members=True)
     flow_id = last.open_flow(database)
     ids = album.member.with_options(flow=flow_id).enqueue_many(database, [{"fails": True}, {}])
     await album.finish(flow_id)
@@ -165,3 +166,47 @@ async def test_a_flow_lists_its_members_and_is_cancelled_whole(album: Album) -> 
     album.member.with_options(flow=last.with_options(flow=flow_id).open_flow(database)).enqueue(database)
     assert cancel_flow(database, flow_id).cancelled == 3
     assert [one.outcome for one in flow_members(database, flow_id)] == ["cancelled"]
+
+
+async def test_the_last_job_runs_only_after_success(album: Album) -> None:
+    database, queue = album.database, album.member.queue
+    failed, cancelled, debounced = (album.last.open_flow(database) for _ in range(3))
+    album.member.with_options(flow=failed).enqueue(database, fails=True)
+    later = album.member.with_options(after=3600, unique_per_job="later")
+    replaced = later.with_options(flow=cancelled).enqueue(database)
+    later.enqueue(database)
+    assert cancel(database, queue, replaced) == "cancelled"
+    later.with_options(flow=debounced).enqueue(database)
+    later.with_options(after=0.01).enqueue(database)
+    seal_flow(database, failed)
+    seal_flow(database, cancelled)
+    assert await album.finish(debounced) == FlowCounts(total=1, completed=1)
+    await counted(database, failed, cancelled)
+    assert [flow_state(database, one).state for one in (failed, cancelled)] == ["sealed", "cancelled"]
+    assert (flow_state(database, failed).counts.dead, len(album.ends)) == (1, 1)
+
+
+async def counted(database: psycopg.Connection, *flow_ids: UUID) -> None:
+    """Wait until the broker has counted all members of the flows."""
+    async with asyncio.timeout(60):
+        while any(flow_state(database, one).unfinished for one in flow_ids):
+            await asyncio.sleep(0.05)
+
+
+async def test_a_member_fails_if_the_last_job_needs_a_result_that_is_too_large(album: Album, queue: str) -> None:
+    @job(f"{queue}-pages", keep_result=True)
+    def render() -> str:
+        return "x" * 70_000
+
+    database = album.database
+    flows = [last.open_flow(database) for last in (album.last.with_flow_options(stop_on_failure=True), album.last)]
+    ids = [render.with_options(flow=one).enqueue(database) for one in flows]
+    if album.captured is None:
+        async with running(Worker(render)):
+            await counted(database, *flows)
+    while album.captured:
+        with suppress(Fatal):
+            await album.captured.arun()
+    needed, spare = (render.result(database, one) for one in ids)
+    assert (needed.outcome, spare.outcome) == ("dead", "completed")
+    assert "65536 bytes" in needed.error

@@ -187,7 +187,7 @@ export class Job<Input, Output = Input, Result = unknown> {
 
   /**
    * Opens a flow with this job as its last one, and returns the id of both. The job is enqueued once, when `sealFlow` has
-   * been called and all members have ended.
+   * been called and all members are completed. While one is a dead letter, the flow waits for its replay.
    */
   async openFlow(database: Database, payload: Input, options: FlowOptions = {}): Promise<string> {
     knownOptions("openFlow", options, [
@@ -202,9 +202,10 @@ export class Job<Input, Output = Input, Result = unknown> {
       "correlationId",
       "headers",
     ]);
-    const { name = this.name, group, keepMembers = false, stopOnFailure = false, ...rest } = options;
-    const stopsOnFailure = oneOf("stopOnFailure", stopOnFailure, [true, false]);
-    const keepsMembers = oneOf("keepMembers", keepMembers, [true, false]) || stopsOnFailure;
+    const { name = this.name, group, keepMembers = false, stopOnFailure, ...rest } = options;
+    const stopsOnFailure =
+      stopOnFailure === undefined ? undefined : oneOf("stopOnFailure", stopOnFailure, [true, false]);
+    const keepsMembers = oneOf("keepMembers", keepMembers, [true, false]) || stopsOnFailure === true;
     const open = (store: Store, last: Batch) =>
       store.openFlow(last, {
         name: text("name", name),

@@ -34,7 +34,7 @@ export interface CapturedJobs {
   of<Input, Output>(job: Job<Input, Output>): Captured<Input>[];
   /**
    * Runs each job once, in the order of `enqueue` and whatever its delay, including those that the functions enqueue.
-   * The last job of a sealed flow runs after its members.
+   * The last job of a sealed flow runs after its members, but by default not if one was cancelled.
    * Throws what a function throws. Pass the results of `handle` for jobs that were enqueued without a function.
    */
   run(...handled: AnyJob[]): Promise<void>;
@@ -63,7 +63,7 @@ export async function capture(action: () => unknown): Promise<Recording> {
   await recording(store, action);
   const runIn = (transaction: Database | undefined, ...handled: AnyJob[]) =>
     recording(store, async () => {
-      for (const entry of store.ready()) await runEntry(entry, store.headersOf(entry), handled, controlIn(transaction));
+      for (const entry of store.ready()) await runEntry(store, entry, handled, controlIn(transaction));
     });
   return {
     events: store.events,
@@ -87,7 +87,8 @@ function controlIn(transaction: Database | undefined): Control {
   return control;
 }
 
-async function runEntry(entry: Entry, headers: Envelope["headers"], handled: AnyJob[], control: Control): Promise<void> {
+async function runEntry(store: Recorder, entry: Entry, handled: AnyJob[], control: Control): Promise<void> {
+  const headers = store.headersOf(entry);
   const { id, payload, options, row } = entry;
   const job = handled.find(({ name }) => name === entry.job.name) ?? entry.job;
   control.keepsResult = job.keepResult;
@@ -100,8 +101,10 @@ async function runEntry(entry: Entry, headers: Envelope["headers"], handled: Any
     entry.state = "done";
     if (!job.keepResult) return;
     const returned = control.returned ?? returnedOf(value);
+    const isCommitted = control.returned !== undefined || control.isInsideOnce;
     if ("jobResult" in returned) row.valueJson = JSON.stringify(returned.jobResult);
-    else row.resultError = returned.jobResultError;
+    else if (isCommitted || !store.needsResult(entry)) row.resultError = returned.jobResultError;
+    else throw new Error(`the flow of the job ${id} needs its result: ${returned.jobResultError}`);
   } catch (error) {
     entry.state = "waiting";
     throw error;

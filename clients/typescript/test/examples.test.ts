@@ -119,7 +119,7 @@ test("the README's first program survives a restart, and ends with its worker", 
 
 test("the README's result and flow work", async () => {
   await withProgram("readme-results", async ({ prints, signal }) => {
-    for (const text of ["3 words", "2 of 2 texts are counted"]) await prints(text);
+    for (const text of ["3 words", "2 texts are counted"]) await prints(text);
     signal();
   });
 });

@@ -153,7 +153,8 @@ test("nested flows whose members add members count alike with a worker and in ca
   let [outer, inner, unsealed, root] = ["", "", "", ""];
   const build = async () => {
     [outer, unsealed] = [await report.openFlow(pool), await report.openFlow(pool)];
-    inner = await report.openFlow(pool, undefined, { flow: outer, name: "tree", headers: { tag: 7 } });
+    const options = { flow: outer, name: "tree", headers: { tag: 7 }, stopOnFailure: false };
+    inner = await report.openFlow(pool, undefined, options);
     for (const _ of [1, 2]) root = await split.enqueue(pool, 2, { flow: inner, uniquePerJob: "root", key: "ada" });
     await split.cancel(pool, await split.enqueue(pool, 0, { flow: inner, delay: "1h" }));
     assert.deepEqual(
@@ -217,6 +218,46 @@ test("a flow is cancelled whole, in the database and in capture", async () => {
   };
   await capture(check);
   await check();
+});
+
+test("a flow follows a debounce, and a cancelled member cancels its last job, also in capture", async () => {
+  const task = job(keeping("task"), () => 1);
+  let [kept, dropped] = ["", ""];
+  const build = async () => {
+    [kept, dropped] = [await task.openFlow(pool, undefined), await task.openFlow(pool, undefined)];
+    const replaced = await task.enqueue(pool, undefined, { flow: dropped, delay: "1h", uniquePerJob: "a" });
+    await task.enqueue(pool, undefined, { delay: "1h", uniquePerJob: "a" });
+    assert.equal(await task.cancel(pool, replaced), "cancelled");
+    await task.enqueue(pool, undefined, { flow: kept, delay: "1h", uniquePerJob: "b" });
+    await task.enqueue(pool, undefined, { delay: "10ms", uniquePerJob: "b" });
+    for (const flow of [kept, dropped]) await sealFlow(pool, flow);
+  };
+  const jobs = await capture(build);
+  await jobs.run();
+  assert.deepEqual([jobs.result(task, kept).outcome, jobs.result(task, dropped).outcome], ["completed", "cancelled"]);
+  await build();
+  await withWorker({ jobs: [task] }, async () => {
+    assert.equal((await task.wait(pool, kept, LONG)).outcome, "completed");
+    assert.equal((await task.wait(pool, dropped, LONG)).outcome, "cancelled");
+  });
+});
+
+test("a member fails if the last job needs a result that is too large", async () => {
+  const task = job(keeping("task"), () => "x".repeat(70_000));
+  let [spare, needed] = ["", ""];
+  const build = async () => {
+    spare = await task.enqueue(pool, undefined, { flow: await task.openFlow(pool, undefined) });
+    const flow = await task.openFlow(pool, undefined, { stopOnFailure: true });
+    needed = await task.enqueue(pool, undefined, { flow });
+  };
+  const jobs = await capture(build);
+  await assert.rejects(jobs.run(), /needs its result/);
+  assert.deepEqual([jobs.result(task, spare).outcome, jobs.result(task, needed).state], ["completed", "waiting"]);
+  await build();
+  await withWorker({ jobs: [task] }, async () => {
+    assert.equal((await task.wait(pool, spare, LONG)).outcome, "completed");
+    assert.equal((await task.wait(pool, needed, LONG)).outcome, "dead");
+  });
 });
 
 test("a job that reports progress in a loop sends at most ten reports a second", async (t) => {

@@ -2,7 +2,7 @@ from django.db import connection, transaction
 from django.http import Http404, HttpRequest, JsonResponse
 from django_tasks.exceptions import TaskResultDoesNotExist  # From Django 6 on: django.tasks
 from queen_jobs import seal_flow
-from queen_jobs.django import open_flow, with_options
+from queen_jobs.django import open_flow, with_flow_options, with_options
 
 from .models import Order
 from .tasks import confirm, remind, summarize
@@ -19,7 +19,7 @@ def place_order(request: HttpRequest) -> JsonResponse:
 def send_reminders(request: HttpRequest) -> JsonResponse:
     # A flow: `summarize` runs once, when all reminders have ended.
     with transaction.atomic():
-        summary = open_flow(summarize)
+        summary = open_flow(with_flow_options(summarize, stop_on_failure=False))
         for email in Order.objects.values_list("email", flat=True).distinct():
             with_options(remind, flow=summary.id).enqueue(email)
         seal_flow(connection, summary.id)

@@ -34,7 +34,7 @@ async def sign_up(form: SignUp) -> UUID:
 async def give_to_all(cents: int) -> UUID:
     # A flow: `summarize_gifts` runs once, when all gifts have ended.
     async with Session.begin() as session:
-        flow_id = await summarize_gifts.open_flow(session, cents)
+        flow_id = await summarize_gifts.with_flow_options(stop_on_failure=False).open_flow(session, cents)
         gifts = [{"customer_id": one, "cents": cents} for one in await session.scalars(select(Customer.id))]
         await give.with_options(flow=flow_id).enqueue_many(session, gifts)
         await seal_flow(session, flow_id)

@@ -14,10 +14,11 @@
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
 -- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
 --         For a group, message_id and name are NULL, or a message that keeps coming back and its key.
---         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
+--         cause is running, deferred (workers keep putting it off), unread (no such group reads it), blocked (a dead letter blocks its key),
+--         or dead (the member of a flow is a dead letter, and the last job waits for its replay).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
--- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
+-- Tables: Those of depths; queen.flow, queen.flow_member, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
 --         queen.retry_streak (read).
 -- Locks: None.
 -- Read-only: yes

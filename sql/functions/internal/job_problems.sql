@@ -51,12 +51,15 @@ BEGIN
                      || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                      WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
                                      WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
+                                     WHEN 'dead' THEN 'Its last job waits for a member that is a dead letter in queue ' || s.queue
+                                          || '. Replay or repair that dead letter. Discarding it cancels the last job.'
                                      ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
                                           || ' its jobs in queue ' || s.queue || '.' END END)
        FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g)) s
       CROSS JOIN LATERAL (
             SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))
                                WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
+                                              + (SELECT f.dead + f.expired FROM queen.flow f WHERE f.flow_id = s.flow_id) * (s.cause = 'dead')::int
                                ELSE 1 END OFFSET 0) n(open)
       ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
      UNION ALL

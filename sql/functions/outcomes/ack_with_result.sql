@@ -4,6 +4,9 @@
 -- be encrypted, the message is completed all the same, and the reader gets result_error. For many messages, use the key
 -- jobResult of queen.ack_batch.
 --
+-- If a flow keeps the message as a member and stops on a failure, a result that is too long or no JSON makes it a dead letter instead.
+-- That does not apply inside a transaction block, which may commit the job's work.
+--
 -- Arguments:
 --   lease_id        The lease under which the message was delivered.
 --   transaction_id  Transaction id of the message.

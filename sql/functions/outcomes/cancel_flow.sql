@@ -1,7 +1,7 @@
 -- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
 --
--- Members are cancelled as by queen.cancel, for all groups that the flow waits for, and their dead letters are discarded. Only a flow that keeps its members knows
--- their replays and older dead letters.
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for, and their dead letters are discarded. A flow that neither stops on a failure
+-- nor keeps its members does not know their replays and older dead letters.
 --
 -- Arguments:
 --   flow_id  As in queen.flow_members.
@@ -9,7 +9,7 @@
 --         - ordered: they are in an ordered partition.
 --         - busy: another transaction is changing them. Call again.
 --         - dead: they are dead letters in a queue with requireDiscardApproval. Request their discard.
---         - duplicate: their push was a duplicate, so the job is also somebody else's.
+--         - duplicate: their push was a duplicate, or another push has replaced it, so the job is also somebody else's.
 --         - noGroup: no group of the flow reads them yet.
 -- Errors: 22023 (there is no such flow).
 -- Example: SELECT queen.cancel_flow(queen.open_flow('reports', '{}'));

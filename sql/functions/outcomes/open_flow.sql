@@ -1,4 +1,6 @@
--- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
+-- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them are completed. Returns its id.
+--
+-- While a member is a dead letter, the flow waits for its replay. If a member cannot be completed any more, the last job is cancelled.
 --
 -- The arguments describe the last job. Choose options with queen.configure_flow, add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
 -- message id of the last job, for queen.job_result, queen.wait_job and queen.cancel. That job gets the header
@@ -15,7 +17,7 @@
 --                   the worst outcome counts.
 -- Errors: Those of push for the message; 22023 (there is no such parent); QN031 (the parent has finished).
 -- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary", "payload": {}}', name => 'December'));
--- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
+-- Tables: queen.flow, queen.flow_member, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
 -- Test: SELECT queen.open_flow('last', '1');

@@ -14,12 +14,12 @@
 --   headers         As in queen.push.
 --   delay           As in queen.push.
 --   deliver_at      As in queen.push.
---   timer_key       As in queen.push. A member that a later push replaces counts as cancelled.
+--   timer_key       As in queen.push. If a later push replaces the member, the flow waits for that message.
 --   unique_until    As in queen.push.
 -- Result: One row, as in queen.push.
 -- Errors: Those of push; 22023 (there is no such flow); QN031 (it has finished).
 -- Example: SELECT p.status, queen.seal_flow(f) FROM queen.open_flow('reports', '{}') f, queen.push_to_flow(f, 'pages', '{"page": 1}') p;
--- Tables: Those of push; queen.flow (read); queen.watched_job (written).
+-- Tables: Those of push; queen.flow (read); queen.flow_member, queen.watched_job (written).
 -- Locks: Those of push. The flow does not finish before the transaction ends. Others can add members meanwhile.
 -- Read-only: no
 -- Test: SELECT queen.push_to_flow(:flow_id, 'member', '1');

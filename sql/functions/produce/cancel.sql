@@ -9,8 +9,8 @@
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, and to a replay. The id of a
---                   replaced timer cancels nothing, and a WARNING names its successor.
+--   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, to the message that has
+--                   replaced it by its timer_key, and to a replay.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
 --                   groups.
 -- Result: The state of the message before the call.

@@ -6,6 +6,7 @@
 use super::members::{self, Verdict};
 use super::parking::{self, Parking};
 use crate::broker::inspect::stalls;
+use crate::broker::outcomes::job_id::Job;
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
 use crate::pg::process::subtransaction::attempt;
@@ -85,7 +86,7 @@ fn count_due(tenant: Option<TenantId>, reached: &[(Tid, FlowId)]) -> Result<Dura
 
 /// Returns how much of the time since `began` was spent on members that have not ended.
 fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: Steady) -> Micros {
-    let has_replays = flow.options.keeps_members && members::await_replays(tables, flow);
+    let has_replays = flow.options.follows_replays() && members::await_replays(tables, flow);
     let before = flow.counts.total();
     let looked_at = count_members(tables, flow, began + TURN);
     let (ended, now) = (flow.counts.total() - before, clock::now());
@@ -112,16 +113,17 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: Steady) -> i64 {
     // The members are read first, so that their queues and groups are at least as new.
     let members = watched_job::of_watcher(tables, flow.flow_id, flow.next_member..=MessageId::MAX, MAX_MEMBERS);
     flow.next_member = members.get(MAX_MEMBERS - 1).map_or(MessageId::NIL, |(_, last)| last.message_id.next());
-    let mut count = |tid, job: &Watched, outcome| {
-        let is_listed = flow.options.keeps_members;
+    let mut count = |tid, job: &Watched, own| {
+        let is_listed = flow.options.follows_replays();
         // Whoever deletes the evidence of an outcome changes the row, so a stale verdict is not counted.
-        if let Some(outcome) =
-            if is_listed { members::after_replays(tables, job, outcome).outcome() } else { Some(outcome) }
+        if let Some(outcome) = if is_listed { members::after_replays(tables, job, own).outcome() } else { Some(own) }
             && watched_job::delete(tables, tid)
         {
             flow.counts.add(outcome);
             if is_listed && outcome != Outcome::Completed {
                 members::note_failure(tables, job, outcome);
+            } else if is_listed && !flow.options.keeps_members {
+                members::forget(tables, job, own);
             }
         }
     };
@@ -148,18 +150,26 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: Steady) -> i64 {
         let mut queues = Lookouts::new(tables);
         for (tid, job) in missing {
             if !later.contains(&job.message_id) && queues.stage(job).is_none() {
-                count(tid, job, if job.is_duplicate { Outcome::Settled } else { Outcome::Cancelled });
+                count(tid, job, outcome_of_missing(tables, job));
             }
         }
     }
     looked_at as i64
 }
 
+/// Another push has stored the message of a duplicate, so retention may have deleted it before the flow began to watch it.
+fn outcome_of_missing(tables: &Tables, job: &Watched) -> Outcome {
+    let message = Job::new(job.tenant, &job.queue, job.message_id, job.group.as_deref());
+    let was_cancelled = || message.present(tables).is_ok_and(|report| report.outcome() == Some(Outcome::Cancelled));
+    if !job.is_duplicate || was_cancelled() { Outcome::Cancelled } else { Outcome::Settled }
+}
+
 /// Returns whether a flow is about to push its last job to the queue, because each of its members runs or has ended.
 pub fn is_last_job_near(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
     let mut queues = Lookouts::new(tables);
     flow::awaited_by(tenant, queue).into_iter().any(|flow_id| {
-        let keeps_members = LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members));
+        let follows_replays =
+            LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members || flow.awaits_success));
         let mut from = MessageId::NIL;
         loop {
             interrupts::check();
@@ -167,7 +177,7 @@ pub fn is_last_job_near(tables: &Tables, tenant: TenantId, queue: &str) -> bool 
                 return true;
             };
             let waits = match job.outcome.map(Stage::from).or_else(|| queues.stage(&job)) {
-                Some(Stage::Ended(ending)) if *keeps_members => {
+                Some(Stage::Ended(ending)) if *follows_replays => {
                     members::after_replays(tables, &job, ending.outcome) == Stage::Waiting
                 }
                 Some(stage) => stage == Stage::Waiting,

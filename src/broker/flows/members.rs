@@ -1,4 +1,4 @@
-//! The flows that keep their members: they follow replays, can stop at a failure, and list outcomes and results.
+//! The flows that list their members, to follow their replays, stop at a failure, or show outcomes and results.
 
 use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
@@ -12,7 +12,7 @@ use crate::tables::flows::flow::{self, Found};
 use crate::tables::flows::flow_member::{self, Kind, Listed};
 use crate::tables::flows::flow_turn::Counting;
 use crate::tables::flows::watched_job::{self, Watched};
-use crate::tables::outcomes::message_fate;
+use crate::tables::outcomes::{kept_outcome, message_fate};
 use queen_core::id;
 use queen_core::jobs::lifecycle::{Report, Stage, Subject};
 use queen_core::jobs::outcome::Outcome;
@@ -87,11 +87,34 @@ pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Sta
     job_outcome::to_count(tables, &job, own).unwrap_or(Stage::Waiting)
 }
 
-pub(super) fn note_failure(tables: &Tables, job: &Watched, outcome: Outcome) {
+/// Returns the row of a member that is not counted yet.
+fn uncounted(tables: &Tables, job: &Watched) -> Option<(Tid, Listed)> {
     let mut listed = flow_member::of_message(tables, job.tenant, &job.queue, job.message_id).into_iter();
-    if let Some((tid, member)) = listed.find(|(_, one)| one.flow_id == job.watcher && one.kind == Kind::Member) {
+    listed.find(|(_, one)| one.flow_id == job.watcher && one.kind == Kind::Member)
+}
+
+pub(super) fn note_failure(tables: &Tables, job: &Watched, outcome: Outcome) {
+    if let Some((tid, member)) = uncounted(tables, job) {
         flow_member::update(tables, tid, &Listed { kind: Kind::Failed, outcome: Some(outcome), ..member });
     }
+}
+
+/// Takes a completed member off the list of a flow that does not keep its members. `own` is the outcome of its first message.
+pub(super) fn forget(tables: &Tables, job: &Watched, own: Outcome) {
+    let Some((tid, member)) = uncounted(tables, job) else { return };
+    if own != Outcome::Completed {
+        flow_member::replays_of(tables, &member).iter().for_each(|(tid, replay)| delete(tables, *tid, replay));
+    }
+    delete(tables, tid, &member);
+}
+
+/// Deletes a row of a flow's list, and what is kept of its message unless another row needs that.
+pub fn delete(tables: &Tables, tid: Tid, listed: &Listed) {
+    let Listed { tenant, ref queue, message_id, .. } = *listed;
+    if flow_member::of_message(tables, tenant, queue, message_id).len() == 1 {
+        kept_outcome::delete(tables, tenant, queue, message_id);
+    }
+    flow_member::delete(tables, tid);
 }
 
 /// Lets a flow wait again for the members that were replayed. Returns whether there were any.
@@ -126,10 +149,10 @@ pub enum Verdict {
 
 /// Decides about a sealed flow whose members are counted.
 pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
-    if flow.options.keeps_members && await_replays(tables, flow) {
+    if flow.options.follows_replays() && await_replays(tables, flow) {
         return Verdict::Wait;
     }
-    if !flow.options.stops_on_failure || !flow.counts.has(|outcome| outcome != Outcome::Completed) {
+    if !flow.awaits_success || !flow.counts.has(|outcome| outcome != Outcome::Completed) {
         return Verdict::Push;
     }
     if flow.counts.has(|outcome| outcome != Outcome::Completed && !outcome.is_death()) {

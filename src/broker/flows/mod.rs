@@ -2,5 +2,6 @@
 
 pub mod cancel;
 pub mod counting;
+pub mod lost_results;
 pub mod members;
 mod parking;

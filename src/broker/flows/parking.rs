@@ -75,8 +75,9 @@ fn park(tables: &Tables, flow: &Counting) -> (Micros, WakeUps) {
     if first.outcome.is_some() {
         return (Micros::ZERO, WakeUps::Usual);
     }
-    // Only the first member wakes it. But a producer may wait for the counts, and any member's failure stops a flow.
-    let others_matter = !flow.is_sealed || (flow.options.stops_on_failure && members.len() > 1);
+    // Only the first member wakes it. But a producer may wait for the counts, or for the stop that it has asked for.
+    let has_asked_to_stop = flow.awaits_success && flow.options.keeps_members;
+    let others_matter = !flow.is_sealed || (has_asked_to_stop && members.len() > 1);
     // An open transaction may have ended a duplicate's original before the flow began to watch it.
     let wake_ups = if others_matter || first.is_duplicate { WakeUps::Usual } else { WakeUps::All };
     let stored = Lookouts::new(tables).visit(first, |partition, place, readers| {

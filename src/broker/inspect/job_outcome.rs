@@ -1,7 +1,7 @@
 //! Reads the evidence from which [`lifecycle`] tells what became of a job, without locks and without writing.
 
 use crate::broker::inspect::message_redaction;
-use crate::broker::outcomes::job_id::{Job, Replacements};
+use crate::broker::outcomes::job_id::{AfterSkip, Job};
 use crate::broker::outcomes::judge::{Judge, Place};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Readers, State};
@@ -126,9 +126,8 @@ impl Evidence for Database<'_> {
     }
 
     fn successor(&self, message: &Subject, asked_group: Option<&str>) -> Result<Option<Subject>> {
-        // A flow counts a replaced member as cancelled.
-        let replacements = if self.asker == Asker::Flow { Replacements::Ignore } else { Replacements::Follow };
-        Ok(self.visit(message).successor(self.tables, asked_group, replacements)?.as_ref().map(subject))
+        let after_skip = if self.asker == Asker::Flow { AfterSkip::FollowReplay } else { AfterSkip::Stay };
+        Ok(self.visit(message).successor(self.tables, asked_group, after_skip)?.as_ref().map(subject))
     }
 
     fn replays_in_queue(&self, message: &Subject) -> Vec<MessageId> {
@@ -201,8 +200,8 @@ impl Job {
     /// Reports what has outlived the message.
     fn deleted(&self, tables: &Tables) -> Report {
         let (tenant, queue, message_id, group) = (self.tenant, &self.queue, self.message_id, self.group.as_deref());
-        if let Some(ending) = message_fate::cancelled_early(tenant, queue, message_id) {
-            return Report::at(Stage::Ended(ending));
+        if let Some((ending, error)) = message_fate::cancelled_early(tenant, queue, message_id) {
+            return Report { error, ..Report::at(Stage::Ended(ending)) };
         }
         let kept = self.kept(tables).into_values().filter(|kept| !kept.is_former);
         let mut report = kept.max_by_key(|kept| kept.ending.rank()).map(of_kept).unwrap_or_default();

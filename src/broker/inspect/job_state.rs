@@ -1,7 +1,7 @@
 //! Gives the report of [`Job::present`] in the words of `queen.job_state`, which knows only single groups.
 
 use crate::broker::groups::subscribe;
-use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::outcomes::job_id::{self, AfterSkip, Job};
 use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
@@ -34,7 +34,7 @@ pub fn of(tables: &Tables, asked: &Job) -> Result<&'static str> {
         Ok(("unknown", Report::default()))
     };
     let (word, _) =
-        job_id::resolve(tables, asked, Replacements::Follow, visit, |(_, report)| !report.stage.is_unfinished())?;
+        job_id::resolve(tables, asked, AfterSkip::Stay, visit, |(_, report)| !report.stage.is_unfinished())?;
     Ok(word)
 }
 

@@ -1,14 +1,17 @@
 //! Finds the groups, schedules and flows in which work is open and due, but nothing ends. [`queen_core::jobs::stall`] has the rules.
 
-use crate::broker::inspect::depth;
 use crate::broker::inspect::received::{self, Span};
 use crate::broker::inspect::retry_loops::{Watch, makes_progress, turn_of};
+use crate::broker::inspect::{depth, job_outcome};
+use crate::broker::outcomes::job_id::Job;
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::error::Result;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
+use crate::tables::flows::flow;
+use crate::tables::flows::flow_member::{self, Kind};
 use crate::tables::flows::watched_job::{self, Watched};
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::inspect::{group_pace, retry_streak};
@@ -166,5 +169,19 @@ pub fn of_flow(tables: &Tables, flow_id: FlowId) -> Option<(MessageId, Stall)> {
         watched_job::of_watcher(tables, flow_id, MessageId::NIL..=MessageId::MAX, MAX_SEARCHED),
         Lookouts::new(tables),
     );
-    members.iter().find_map(|(_, job)| Some((job.message_id, of_job(&mut queues, job)?)))
+    members
+        .iter()
+        .find_map(|(_, job)| Some((job.message_id, of_job(&mut queues, job)?)))
+        .or_else(|| of_stopped_flow(tables, flow_id))
+}
+
+fn of_stopped_flow(tables: &Tables, flow_id: FlowId) -> Option<(MessageId, Stall)> {
+    let failed = flow_member::of_flow(tables, flow_id, Kind::Failed..=Kind::Failed, MAX_SEARCHED);
+    let flow = flow::find(failed.first()?.1.tenant, flow_id).filter(|flow| flow.awaits_success)?;
+    failed.into_iter().find_map(|(_, member)| {
+        let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
+        let report = job_outcome::for_flow(tables, &job).ok().filter(|report| report.is_replayable)?;
+        let since = report.death()?.at.filter(|&since| is_long_ago(since))?;
+        Some((job.message_id, Stall { queue: job.queue, group: job.group, cause: Cause::Dead, since }))
+    })
 }

@@ -23,11 +23,11 @@ pub struct Job {
     pub group: Option<String>,
 }
 
-/// Whether the id of a timer leads to the one that has replaced it.
+/// Where the id of a replayed message leads if its group has since been moved past it, or has begun behind it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Replacements {
-    Follow,
-    Ignore,
+pub enum AfterSkip {
+    Stay,
+    FollowReplay,
 }
 
 impl Job {
@@ -66,12 +66,11 @@ impl Job {
     }
 
     /// Returns the message that has taken over from this one, which is missing or settled. `asked` is the caller's group.
-    pub fn successor(&self, tables: &Tables, asked: Option<&str>, replacements: Replacements) -> Result<Option<Job>> {
+    pub fn successor(&self, tables: &Tables, asked: Option<&str>, after_skip: AfterSkip) -> Result<Option<Job>> {
         let (tenant, group) = (self.tenant, self.group.as_deref());
         if let Some(alias) = job_alias::find(tables, tenant, self.message_id).filter(|alias| alias.queue == self.queue)
         {
-            let is_followed = replacements == Replacements::Follow || !alias.is_replaced();
-            return Ok(is_followed.then(|| Job { message_id: alias.leads_to, ..self.clone() }));
+            return Ok(Some(Job { message_id: alias.leads_to, ..self.clone() }));
         }
         if let Some(message_id) = self.substitute(tables)? {
             return Ok(Some(Job { message_id, ..self.clone() }));
@@ -86,7 +85,7 @@ impl Job {
             && let Some(outcome) =
                 Lookout::new(tables, queue).stage(self.message_id, group)?.and_then(|stage| stage.outcome())
             && !outcome.is_death()
-            && (replacements == Replacements::Follow || outcome.shows_handling())
+            && (after_skip == AfterSkip::Stay || outcome.shows_handling())
         {
             return Ok(None);
         }
@@ -107,7 +106,7 @@ impl Job {
 pub fn resolve<T>(
     tables: &Tables,
     asked: &Job,
-    replacements: Replacements,
+    after_skip: AfterSkip,
     mut visit: impl FnMut(&Job) -> Result<T>,
     may_go_on: impl Fn(&T) -> bool,
 ) -> Result<T> {
@@ -116,7 +115,7 @@ pub fn resolve<T>(
         rights::require_by_id("message", rights::READ, &job.queue, job.group.as_deref())?;
         let answer = visit(&job)?;
         match may_go_on(&answer)
-            .then(|| job.successor(tables, asked.group.as_deref(), replacements))
+            .then(|| job.successor(tables, asked.group.as_deref(), after_skip))
             .transpose()?
             .flatten()
         {

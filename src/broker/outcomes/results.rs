@@ -22,7 +22,7 @@ pub fn keep(consumer: &Consumer<'_>, offset: Offset, result: &JobResult, attempt
         JobResult::Value(json) | JobResult::ValueOfOnlyRun(json) => {
             sealed(consumer, json).map_err(|e| format!("the result was not stored: {}", e.message))
         }
-        JobResult::Problem(problem) => Err(problem.clone()),
+        JobResult::Problem(problem) | JobResult::ProblemOfCommittedWork(problem) => Err(problem.clone()),
     };
     let value = value.unwrap_or_else(|why| JobValue { at: clock::now(), problem: Some(why), ..JobValue::default() });
     let started_at = lease.and_then(id::time_of);

@@ -9,7 +9,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::flows::flow::{self, Kept, LastJob, Options, Settings};
+use crate::tables::flows::flow::{self, Chosen, Kept, LastJob, Options, Settings};
 use crate::tables::flows::flow_member::{self, Kind, Listed};
 use crate::tables::flows::watched_job::{self, Watched};
 use crate::tables::outcomes::message_fate;
@@ -50,10 +50,10 @@ pub fn seal(tenant: TenantId, flow_id: FlowId) -> Result<bool> {
     Ok(flow::seal(flow_id))
 }
 
-/// Turns options on, before the first member.
-pub fn configure(tables: &Tables, tenant: TenantId, flow_id: FlowId, options: Options) -> Result<()> {
+/// Sets options, before the first member.
+pub fn configure(tables: &Tables, tenant: TenantId, flow_id: FlowId, chosen: Chosen) -> Result<()> {
     rights::require_for_flow(&flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?.queue)?;
-    if flow::turn_on(flow_id, options)
+    if flow::configure(flow_id, chosen)
         && watched_job::of_watcher(tables, flow_id, MessageId::NIL..=MessageId::MAX, 1).is_empty()
     {
         return Ok(());
@@ -86,19 +86,19 @@ pub struct Joined {
     tenant: TenantId,
     pub flow_id: FlowId,
     group: Option<String>,
-    keeps_members: bool,
+    options: Options,
 }
 
 impl Joined {
     pub fn lock(tenant: TenantId, flow_id: FlowId) -> Result<Self> {
-        let Kept { has_ended, group, keeps_members, .. } = keep(tenant, flow_id)?;
+        let Kept { has_ended, group, options, .. } = keep(tenant, flow_id)?;
         if has_ended {
             let problem =
                 format!("flow {} has finished or is cancelled, and takes no more members", id::format(flow_id));
             return Err(error(ErrorKind::FlowFinished, problem)
                 .with_hint("Add members before queen.seal_flow, or in a member before it is acknowledged."));
         }
-        Ok(Joined { tenant, flow_id, group, keeps_members })
+        Ok(Joined { tenant, flow_id, group, options })
     }
 
     /// Tells the consumers of a message which flow it belongs to.
@@ -119,7 +119,7 @@ impl Joined {
         };
         pending::note_member(message_id);
         watched_job::insert(tables, &job);
-        if self.keeps_members {
+        if self.options.follows_replays() {
             let Joined { flow_id, tenant, .. } = *self;
             let listed = Listed {
                 flow_id,

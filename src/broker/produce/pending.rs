@@ -500,7 +500,7 @@ fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: MessageId, origin
         Alias::new(push.tenant, &push.queue, dropped, original).insert(tables);
     }
     flow_wait::wake_for(push.tenant, &push.queue, [dropped]);
-    watched_job::follow_original(tables, push.tenant, &push.queue, dropped, original);
+    watched_job::hand_over(tables, push.tenant, &push.queue, dropped, original);
     for (tid, member) in flow_member::of_message(tables, push.tenant, &push.queue, dropped) {
         let member_id = if is_returned { member.member_id } else { original };
         flow_member::update(tables, tid, &Listed { member_id, message_id: original, is_duplicate: true, ..member });

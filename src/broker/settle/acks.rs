@@ -2,6 +2,7 @@
 
 pub use super::failure::{Ack, Call, refused};
 use super::{ordered, ordered_offsets, parallel, passing};
+use crate::broker::flows::lost_results;
 use crate::broker::groups::activity;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
@@ -46,6 +47,8 @@ pub fn apply(
     call: Call,
 ) -> Result<Vec<AckResult>> {
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
+    let failed = lost_results::as_failures(consumer, lease, acks)?;
+    let acks = failed.as_deref().unwrap_or(acks);
     let mut results = match position {
         Position::Unread => vec![refused(NO_CONSUMER); acks.len()],
         Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks, call)?,

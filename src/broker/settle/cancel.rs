@@ -3,7 +3,7 @@
 use super::parallel;
 use crate::broker::dead_letters;
 use crate::broker::groups::subscribe;
-use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::outcomes::job_id::{self, AfterSkip, Job};
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch};
 use crate::broker::position::progress::State;
@@ -13,7 +13,7 @@ use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::{clock, interrupts, report};
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::settings;
@@ -21,7 +21,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::flows::{flow, flow_wait};
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::{self, Delivery};
-use crate::tables::produce::{job_alias, timer};
+use crate::tables::produce::timer;
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
@@ -61,20 +61,9 @@ impl CancelResult {
 /// `group` is the default group and only named groups read the queue.
 pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
     let visit = |job: &Job| cancel_job(tables, job);
-    // A program that reschedules a job, and then cancels the old id, must not lose the new one.
-    let result = job_id::resolve(tables, asked, Replacements::Ignore, visit, |result| {
+    job_id::resolve(tables, asked, AfterSkip::FollowReplay, visit, |result| {
         matches!(result, CancelResult::Done | CancelResult::Unknown)
-    })?;
-    if result == CancelResult::Unknown
-        && let Some(alias) = job_alias::find(tables, asked.tenant, asked.message_id).filter(|alias| alias.is_replaced())
-        && rights::may_know(&alias.queue)
-    {
-        report::warning!(
-            "nothing was cancelled, because a push with the same timer_key has replaced this message by {}",
-            id::format(alias.leads_to)
-        );
-    }
-    Ok(result)
+    })
 }
 
 /// A [kept duplicate](kept_duplicates) and its original are one job, and the caller knows only one of their ids.

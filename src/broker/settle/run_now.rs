@@ -2,7 +2,7 @@
 
 use super::parallel;
 use crate::broker::inspect::received::Span;
-use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::outcomes::job_id::{self, AfterSkip, Job};
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::broker::produce::message::Push;
@@ -58,7 +58,7 @@ pub fn run_now(
     group: Option<&str>,
 ) -> Result<Outcome> {
     let visit = |job: &Job| run_message_now(tables, tenant, &job.queue, job.message_id, job.group.as_deref());
-    job_id::resolve(tables, &Job::new(tenant, queue, message_id, group), Replacements::Follow, visit, |&outcome| {
+    job_id::resolve(tables, &Job::new(tenant, queue, message_id, group), AfterSkip::Stay, visit, |&outcome| {
         outcome <= Outcome::Done
     })
 }

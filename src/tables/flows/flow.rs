@@ -3,9 +3,11 @@
 
 use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::pg::commit::transaction;
+use crate::tables::dead_letters::dlq_event;
 use crate::tables::flows::flow_wait;
 use queen_core::id;
 use queen_core::types::{FlowId, MessageId, TenantId, Timestamp};
+use serde_json::json;
 use std::collections::HashSet;
 
 /// The job that a flow pushes at its end.
@@ -26,7 +28,7 @@ pub struct Settings<'a> {
 
 pub fn insert(tenant: TenantId, flow_id: FlowId, settings: Settings<'_>, job: &LastJob) {
     let statement = "INSERT INTO queen.flow (tenant, flow_id, name, parent_id, consumer_group, queue, partition, payload, \
-            is_encrypted, headers) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+            is_encrypted, headers, stops_on_failure) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, true)";
     let values = [
         uuid(tenant).into(),
         uuid(flow_id).into(),
@@ -47,7 +49,7 @@ pub struct Kept {
     pub queue: String,
     /// Whether it has ended, or was cancelled whole.
     pub has_ended: bool,
-    pub keeps_members: bool,
+    pub options: Options,
     pub group: Option<String>,
 }
 
@@ -55,7 +57,7 @@ pub struct Kept {
 pub fn keep(tenant: TenantId, flow_id: FlowId) -> Option<Kept> {
     thread_local! {
         static KEEP: Prepared = const { Prepared::new(
-            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue FROM queen.flow \
+            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue, stops_on_failure FROM queen.flow \
               WHERE flow_id = $2 AND tenant IS NOT DISTINCT FROM $1 FOR KEY SHARE",
         ) };
     }
@@ -66,7 +68,10 @@ pub fn keep(tenant: TenantId, flow_id: FlowId) -> Option<Kept> {
                 queue: row[4].value()?.unwrap_or_default(),
                 has_ended: row[1].value()? == Some(true),
                 group: row[2].value()?,
-                keeps_members: row[3].value()? == Some(true),
+                options: Options {
+                    keeps_members: row[3].value()? == Some(true),
+                    stops_on_failure: row[5].value()? == Some(true),
+                },
             })
         })
     })
@@ -81,14 +86,16 @@ pub struct Found {
     pub group: Option<String>,
     pub keeps_members: bool,
     pub takes_members: bool,
+    /// Whether its last job is still to come, and needs all members completed.
+    pub awaits_success: bool,
     pub counted: usize,
 }
 
 pub fn find(tenant: TenantId, flow_id: FlowId) -> Option<Found> {
     let statement = "SELECT queue, consumer_group, keeps_members, ended_at IS NULL AND NOT is_closed, \
-        completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
+        stops_on_failure AND payload IS NOT NULL, completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
         WHERE flow_id = $2::uuid AND tenant = $1::uuid";
-    let [queue, group, keeps, takes, counted] =
+    let [queue, group, keeps, takes, awaits, counted] =
         spi::first_row_now("reading a flow", statement, &[&id::format(tenant), &id::format(flow_id)])?;
     Some(Found {
         flow_id,
@@ -96,6 +103,7 @@ pub fn find(tenant: TenantId, flow_id: FlowId) -> Option<Found> {
         group,
         keeps_members: keeps? == "t",
         takes_members: takes? == "t",
+        awaits_success: awaits? == "t",
         counted: counted?.parse().ok()?,
     })
 }
@@ -111,15 +119,29 @@ pub struct Options {
     pub stops_on_failure: bool,
 }
 
-/// Turns options on. Returns `false` if the flow is sealed, or has counted a member.
-pub fn turn_on(flow_id: FlowId, options: Options) -> bool {
+impl Options {
+    /// Returns whether the flow waits for the replays of its members, and so lists them in `flow_member`.
+    pub fn follows_replays(self) -> bool {
+        self.keeps_members || self.stops_on_failure
+    }
+}
+
+/// The options that a caller has chosen. The others stay.
+#[derive(Clone, Copy)]
+pub struct Chosen {
+    pub keeps_members: bool,
+    pub stops_on_failure: Option<bool>,
+}
+
+/// Returns `false` if the flow is sealed, or has counted a member.
+pub fn configure(flow_id: FlowId, chosen: Chosen) -> bool {
     lock(flow_id);
-    let statement = "UPDATE queen.flow SET keeps_members = keeps_members OR $2 OR $3, stops_on_failure = stops_on_failure OR $3 \
+    let statement = "UPDATE queen.flow SET keeps_members = keeps_members OR $2, stops_on_failure = coalesce($3, stops_on_failure) \
         WHERE flow_id = $1 AND sealed_at IS NULL AND completed + dead + cancelled + skipped + expired + settled = 0";
     spi::execute(
         "configuring a flow",
         statement,
-        &[uuid(flow_id).into(), options.keeps_members.into(), options.stops_on_failure.into()],
+        &[uuid(flow_id).into(), chosen.keeps_members.into(), chosen.stops_on_failure.into()],
     ) > 0
 }
 
@@ -145,7 +167,11 @@ pub fn give_up(tenant: TenantId, flow_id: FlowId) {
     let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
         WHERE flow_id = $1 RETURNING queue";
     let queue = spi::query("cancelling a flow", statement, &[uuid(flow_id).into()], |row| row[1].value::<String>());
-    queue.iter().flatten().for_each(|queue| flow_wait::wake_for(tenant, queue, [flow_id]));
+    for queue in queue.iter().flatten() {
+        flow_wait::wake_for(tenant, queue, [flow_id]);
+        let detail = json!({"messageId": id::format(flow_id), "was": "cancelled", "scheduled": true, "reason": "a member of its flow has not completed"});
+        dlq_event::note_own(tenant, "message_cancelled", queue, &detail);
+    }
 }
 
 /// Lets the next count begin at once.

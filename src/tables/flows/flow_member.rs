@@ -1,4 +1,4 @@
-//! Lists the members of the flows that keep them, and their replays. A replay only inserts, so it waits for no flow.
+//! Lists the members of the flows that follow replays, and those replays. A replay only inserts, so it waits for no flow.
 
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
@@ -115,6 +115,15 @@ pub fn of_flow(tables: &Tables, flow_id: FlowId, kinds: RangeInclusive<Kind>, li
 pub fn failed_member(tables: &Tables, replay: &Listed) -> Option<(Tid, Listed)> {
     let keys = [eq(1, replay.flow_id), eq(2, Value::Int8(Kind::Failed as i64)), eq(3, replay.added_at)];
     read(tables, BY_FLOW, &keys, usize::MAX).into_iter().find(|(_, member)| member.member_id == replay.member_id)
+}
+
+pub fn replays_of(tables: &Tables, member: &Listed) -> Vec<(Tid, Listed)> {
+    let of_kind = |kind: Kind| {
+        let keys = [eq(1, member.flow_id), eq(2, Value::Int8(kind as i64)), eq(3, member.added_at)];
+        read(tables, BY_FLOW, &keys, usize::MAX)
+    };
+    let replays = [Kind::NewReplay, Kind::Replay].into_iter().flat_map(of_kind);
+    replays.filter(|(_, replay)| replay.member_id == member.member_id).collect()
 }
 
 pub fn of_queue(

@@ -36,15 +36,17 @@ pub struct Counting {
     pub counts: Counts,
     pub group: Option<String>,
     pub options: Options,
+    /// A flow without a last job has nothing to stop.
+    pub awaits_success: bool,
     pub is_stalled: bool,
 }
 
-/// Locks a due flow that no other transaction changes. One without a last job has nothing to stop.
+/// Locks a due flow that no other transaction changes.
 macro_rules! locking {
     ($choice:literal) => {
         Prepared::new(concat!(
             "SELECT flow_id, tenant, sealed_at IS NOT NULL, next_member, changed_at, skipped, settled, completed, cancelled, expired, \
-                    dead, consumer_group, keeps_members, stops_on_failure AND cancelled_at IS NULL, is_stalled \
+                    dead, consumer_group, keeps_members, stops_on_failure, is_stalled, stops_on_failure AND cancelled_at IS NULL \
              FROM queen.flow WHERE ended_at IS NULL AND check_at <= $2 AND coalesce(tenant = $1, true) ",
             $choice,
             " LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED"
@@ -86,6 +88,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Counting> {
         group: row[12].value()?,
         options: Options { keeps_members: is_true(13)?, stops_on_failure: is_true(14)? },
         is_stalled: is_true(15)?,
+        awaits_success: is_true(16)?,
     })
 }
 

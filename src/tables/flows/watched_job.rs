@@ -126,9 +126,12 @@ pub fn any_in(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
     !of_queue(tables, tenant, queue, MessageId::NIL..=MessageId::MAX, 1).is_empty()
 }
 
-/// Lets those who watch a message that is dropped as a duplicate watch its original.
-pub fn follow_original(tables: &Tables, tenant: TenantId, queue: &str, dropped: MessageId, original: MessageId) {
-    for (tid, job) in of_queue(tables, tenant, queue, dropped..=dropped, 1) {
-        update(tables, tid, &Watched { message_id: original, is_duplicate: true, ..job });
+/// Lets those who watch a message watch the one that does its job: its original, or the timer that has replaced it. Returns
+/// whether anybody watches it.
+pub fn hand_over(tables: &Tables, tenant: TenantId, queue: &str, dropped: MessageId, successor: MessageId) -> bool {
+    let jobs = of_queue(tables, tenant, queue, dropped..=dropped, 1);
+    for (tid, job) in &jobs {
+        update(tables, *tid, &Watched { message_id: successor, is_duplicate: true, ..job.clone() });
     }
+    !jobs.is_empty()
 }

@@ -92,17 +92,19 @@ pub fn scheduled(tenant: TenantId, queue: &str, message_id: MessageId) -> Option
     })
 }
 
-/// Returns who has cancelled a job, by its key or together with others, before it was stored.
-pub fn cancelled_early(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Ending> {
+/// Returns who has cancelled a job, by its key or together with others, before it was stored. If its flow has, this also tells why.
+pub fn cancelled_early(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<(Ending, Option<String>)> {
     let statement = format!(
-        "SELECT actor, {} FROM queen.cancelled_timer WHERE message_id = $3::uuid AND {IS_OF_QUEUE} UNION ALL \
-         SELECT cancelled_by, {} FROM queen.flow WHERE flow_id = $3::uuid AND {IS_OF_QUEUE} AND cancelled_by IS NOT NULL",
+        "SELECT actor, {}, NULL FROM queen.cancelled_timer WHERE message_id = $3::uuid AND {IS_OF_QUEUE} UNION ALL \
+         SELECT cancelled_by, {}, CASE cancelled_by WHEN 'queen' THEN nullif(dead + cancelled + skipped + expired + settled, 0) \
+                    || ' of the members of its flow did not complete' END \
+           FROM queen.flow WHERE flow_id = $3::uuid AND {IS_OF_QUEUE} AND cancelled_by IS NOT NULL",
         micros("at"),
         micros("cancelled_at")
     );
     let args = [&*id::format(tenant), queue, &id::format(message_id)];
-    let [by, at] = spi::first_row_now("looking for a cancelled job", &statement, &args)?;
-    Some(Ending { outcome: Outcome::Cancelled, by, at: number(at).map(Timestamp::new) })
+    let [by, at, why] = spi::first_row_now("looking for a cancelled job", &statement, &args)?;
+    Some((Ending { outcome: Outcome::Cancelled, by, at: number(at).map(Timestamp::new) }, why))
 }
 
 pub struct LastFailure {

@@ -8,7 +8,8 @@ use crate::pg::rows::index_scan::{Key, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use crate::tables::flows::flow_wait;
+use crate::tables::flows::flow_member::{self, Listed};
+use crate::tables::flows::{flow_wait, watched_job};
 use crate::tables::produce::job_alias::Alias;
 use pgrx::datum::{TimestampWithTimeZone, Uuid};
 use pgrx::spi::SpiHeapTupleData;
@@ -191,15 +192,16 @@ pub fn put(timer: &NewTimer<'_>) -> Option<i64> {
     Some(series)
 }
 
-/// Lets the id `replaced` lead to a timer that [`put`] has written.
+/// Lets the id `replaced` lead to a timer that [`put`] has written, and its flows wait for that timer.
 pub fn note_replacement(replaced: MessageId, timer: &NewTimer<'_>, series: i64) {
     let NewTimer { tenant, queue, .. } = *timer;
-    Alias::new(tenant, queue, replaced, timer.message_id).insert_into_series(
-        &Tables::default(),
-        series,
-        timer.deliver_at.max(timer.now),
-    );
-    flow_wait::wake_for(tenant, queue, [replaced]);
+    let (tables, message_id) = (&Tables::default(), timer.message_id);
+    Alias::new(tenant, queue, replaced, message_id).insert_into_series(tables, series, timer.deliver_at.max(timer.now));
+    if watched_job::hand_over(tables, tenant, queue, replaced, message_id) {
+        for (tid, member) in flow_member::of_message(tables, tenant, queue, replaced) {
+            flow_member::update(tables, tid, &Listed { message_id, is_duplicate: true, ..member });
+        }
+    }
 }
 
 /// Stores timers that have no key, with one statement.

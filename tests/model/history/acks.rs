@@ -431,7 +431,7 @@ impl History {
         let state = self.state();
         let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
         if let Some(key) = self.random.any(&timers_in_order(&state)).filter(|_| self.random.once_in(3)) {
-            let id = literal(state.timers[&key].push.message_id.as_ref());
+            let id = literal(self.id_of_timer(&state, &state.timers[&key]));
             let Some(result) = self.call(&format!("SELECT queen.cancel('{}', {id}, '{group}')", key.0)) else { return };
             ensure_same!(result, "cancelled", "the result of cancelling a scheduled message");
             return self.remove_timer(key.0, key.1);

@@ -29,7 +29,7 @@ impl History {
     fn add_member(&mut self, flow: &Flow, push: &Push, id: &str) {
         ensure!(flow.takes_members(), "flow: {} takes a member after its end", flow.id);
         let Push { queue, partition, number, .. } = *push;
-        let member = Member { queue, partition, id: id.to_owned(), ..Member::default() };
+        let member = Member { queue, partition, id: id.to_owned(), pushed_as: id.to_owned(), ..Member::default() };
         self.change_flow(flow, move |flow| _ = flow.members.insert(number, member.clone()));
         self.hold(Hold::Locks);
     }
@@ -38,10 +38,19 @@ impl History {
         let mut last = Push { key: None, deadline: None, ..self.push_anywhere() };
         let parent = self.random_flow().filter(|parent| parent.takes_members() && self.random.once_in(2));
         let group = Some(self.random_group()).filter(|_| self.random.once_in(3));
-        let (keeps_members, stops) = self.random.pick(&[(false, false), (false, false), (true, false), (true, true)]);
+        let (keep, stop) = self.random.pick(&[
+            (false, None),
+            (false, None),
+            (false, Some(false)),
+            (true, Some(false)),
+            (true, None),
+            (false, Some(true)),
+        ]);
+        let (keeps_members, stops) = (keep || stop == Some(true), stop != Some(false));
+        let stop = literal(stop);
         let sql = format!(
             "SELECT queen.configure_flow(
-                 queen.open_flow('{}', '{}', '{}', parent => {}, consumer_group => {}), {keeps_members}, {stops})",
+                 queen.open_flow('{}', '{}', '{}', parent => {}, consumer_group => {}), {keep}, {stop})",
             last.queue,
             json!({"n": last.number}),
             last.partition,
@@ -85,6 +94,24 @@ impl History {
             Some(delay) => self.add_timer(id.clone(), Push { message_id: Some(id), ..push }, delay),
             None => self.add_pending(push, &rows[0]),
         }
+    }
+
+    /// Pushes a member, or another job, with a timer key that only this step uses.
+    pub(super) fn debounce_member(&mut self) {
+        let flow = self.random_flow().filter(|flow| flow.takes_members() && !self.random.once_in(3));
+        let (push, delay) =
+            (Push { key: None, ..self.push_anywhere() }, self.random.pick(&[300 * MILLISECOND, 3600 * SECOND]));
+        let function = flow.as_ref().map_or("push(".to_owned(), |flow| format!("push_to_flow('{}', ", flow.id));
+        let call = format!("queen.{function}{}, delay => '{delay} us', timer_key => 'member')", arguments(&push));
+        let Some(rows) = self.call_for_rows(&format!("SELECT message_id FROM {call}")) else { return };
+        let id = rows[0]["message_id"].text().to_owned();
+        if let Some(flow) = flow {
+            self.add_member(&flow, &push, &id);
+        }
+        let key = (push.queue, "member".to_owned());
+        let timer =
+            Timer { push: Push { message_id: Some(id), ..push }, due: self.now.plus(delay), may_be_postponed: false };
+        self.put_timer(key, timer, true);
     }
 
     fn add_timer(&mut self, key: String, push: Push, delay: i64) {

@@ -5,7 +5,7 @@ use super::History;
 use crate::connection::Connection;
 use crate::reference::duplicates::Push;
 use crate::reference::outcomes::Outcome;
-use crate::reference::{Alias, Message, Name, Place, State};
+use crate::reference::{Alias, Message, Name, Place, State, Timer};
 
 impl State {
     fn has_job(&self, queue: Name, id: &str) -> bool {
@@ -23,7 +23,7 @@ impl State {
                         .ending(place, message)
                         .is_some_and(|ending| ending.outcomes.first() >= Some(&Outcome::Expired))
                 {
-                    moved.push((message.id.clone(), Alias { queue, originals: vec![replay], is_replaced: false }));
+                    moved.push((message.id.clone(), Alias { queue, originals: vec![replay] }));
                 }
             }
         }
@@ -40,13 +40,21 @@ impl History {
         let originals: Vec<_> =
             stored.iter().filter(|one| Some(&one.key) == push.key.as_ref()).map(|one| one.id.clone()).collect();
         if !originals.is_empty() && !originals.contains(id) {
-            self.note_alias(id.clone(), Alias { queue: push.queue, originals, is_replaced: false });
+            self.note_alias(id.clone(), Alias { queue: push.queue, originals });
         }
     }
 
     pub(super) fn note_alias(&mut self, id: String, alias: Alias) {
         self.coverage.aliases += 1;
         self.change(move |state| _ = state.aliases.insert(id.clone(), alias.clone()));
+    }
+
+    /// Returns an id with which a call acts on a timer, preferably one that it has replaced.
+    pub(super) fn id_of_timer(&mut self, state: &State, timer: &Timer) -> Option<String> {
+        let own = timer.push.message_id.as_deref()?;
+        let earlier: Vec<_> =
+            state.aliases.iter().filter(|(_, alias)| alias.originals == [own]).map(|(id, _)| id.clone()).collect();
+        self.random.any(&earlier).or(Some(own.to_owned()))
     }
 
     /// Returns an id with which a call acts on this message, preferably an earlier one. `None` if its own has moved on.
@@ -57,7 +65,7 @@ impl History {
             return None;
         }
         let mut earlier = state.moved_ids(place.queue, place.group);
-        earlier.retain(|(_, alias)| !alias.is_replaced && alias.originals == [message.id.as_str()]);
+        earlier.retain(|(_, alias)| alias.originals == [message.id.as_str()]);
         Some(self.random.any(&earlier).map_or(message.id.clone(), |(id, _)| id))
     }
 }

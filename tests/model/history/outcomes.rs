@@ -1,5 +1,6 @@
 //! Records how messages end, and compares that with the outcomes, results and progress that queen reports.
 
+use super::transactions::Mode;
 use super::{History, Ticket};
 use crate::connection::{Connection, Json};
 use crate::reference::failures::{Ack, Status};
@@ -72,7 +73,10 @@ impl History {
         let Some(Ticket { place, offset, key, lease }) = self.unambiguous_ticket() else { return };
         let (before, result) = (self.state(), self.random.pick(&["null", "[1]", "[2]", "no JSON"]));
         let query = format!("SELECT * FROM queen.ack_with_result('{lease}', '{key}', '{result}')");
-        let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
+        let is_lost = result == "no JSON" && self.session().mode == Mode::Autocommit;
+        let is_needed = before.needs_result(&before.partition(&place).message(offset).id, place.group);
+        let status = if is_lost && is_needed { Status::Dlq } else { Status::Completed };
+        let acks = [Ack { key, status, error: "", reason: None, delay: None }];
         let Some(rows) = self.call_with_acks(&query, &place, Some(&lease), &acks) else { return };
         self.visit_lease(&lease);
         if before.position(&place).progress(offset).lease.is_none_or(|held| held.id != lease) {

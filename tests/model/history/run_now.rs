@@ -82,7 +82,7 @@ impl History {
     fn run_timer_now(&mut self, key: (Name, String)) {
         let state = self.state();
         let mut timer = state.timers[&key].clone();
-        let id = timer.push.message_id.as_deref().expect("a timer has an id");
+        let id = self.id_of_timer(&self.state(), &timer).expect("a timer has an id");
         // The call refuses to move a message next to another one with its transaction id.
         let push = &timer.push;
         let partition = state.queues.get(push.queue).and_then(|queue| queue.partitions.get(push.partition));

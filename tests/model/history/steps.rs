@@ -71,6 +71,7 @@ const STEPS: &[Step] = &[
     ("set_progress", 8, FreshSnapshots, History::set_progress),
     ("job_results", 4, FreshSnapshots, History::job_results),
     ("open_flow", 5, FreshSnapshots, History::open_flow),
+    ("debounce_member", 0, FreshSnapshots, History::debounce_member),
     ("push_to_flow", 30, FreshSnapshots, History::push_to_flow),
     ("seal_flow", 6, FreshSnapshots, History::seal_flow),
     ("cancel_last_job", 1, FreshSnapshots, History::cancel_last_job),

@@ -5,7 +5,7 @@ use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
 use crate::reference::duplicates::{Push, Unique};
-use crate::reference::{Alias, Name, State, Timer};
+use crate::reference::{Name, State, Timer};
 use crate::time::{Answer, MILLISECOND, Moment};
 
 impl History {
@@ -69,9 +69,11 @@ impl History {
         if status == "rescheduled" {
             self.coverage.aliases += 1;
         }
-        let alias = Alias { queue: push.queue, originals: vec![id.clone()], is_replaced: true };
         push.message_id = Some(id);
-        let timer = Timer { push, due, may_be_postponed: false };
+        self.put_timer(key, Timer { push, due, may_be_postponed: false }, is_unlocked);
+    }
+
+    pub(super) fn put_timer(&mut self, key: (Name, String), timer: Timer, is_unlocked: bool) {
         if is_unlocked {
             self.work().debounced.push(key.clone());
         } else {
@@ -80,7 +82,7 @@ impl History {
         // It replaces whichever timer has the key at the commit.
         self.change(move |state| {
             if let Some(old) = state.timers.insert(key.clone(), timer.clone()).and_then(|old| old.push.message_id) {
-                state.aliases.insert(old, alias.clone());
+                state.replace_timer(old, &timer.push);
             }
         });
     }

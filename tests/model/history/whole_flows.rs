@@ -20,7 +20,7 @@ impl History {
         let listed = rows.iter().filter(|row| row["outcome"] == "completed").count() as i64;
         ensure!(listed >= counted.number(), "lost: flow {} has {counted} completions, and lists {rows:?}", flow.id);
         for member in flow.members.values() {
-            let row = rows.iter().find(|row| row["message_id"] == member.id);
+            let row = rows.iter().find(|row| row["message_id"] == member.pushed_as);
             let is_right =
                 row.is_some_and(|row| has_outcome(state, flow, member, row) && has_result(flow, member, row));
             ensure!(is_right, "flow: {} for {:?} lists {row:?} for {member:?}", flow.id, flow.group);
@@ -38,9 +38,9 @@ impl History {
         // A flow is younger than its parent.
         for flow in state.flows.values() {
             if family.contains(&flow.id) {
-                family.extend(flow.members.values().map(|member| member.id.clone()));
+                family.extend(flow.members.values().map(|member| member.pushed_as.clone()));
                 let open = flow.members.iter().filter(|(_, member)| member.outcomes.is_empty());
-                owed.extend(open.map(|(&number, member)| (number, &member.id, flow.group)));
+                owed.extend(open.map(|(&number, member)| (number, &member.pushed_as, flow.group)));
                 let is_closed =
                     self.observer.read(&format!("SELECT is_closed FROM queen.flow WHERE flow_id = '{}'", flow.id));
                 ensure!(

@@ -162,6 +162,15 @@ impl State {
         outcomes
     }
 
+    /// Returns whether a last job relies on the result that this group stores for a message.
+    pub fn needs_result(&self, id: &str, group: Name) -> bool {
+        let relies = |flow: &&Flow| {
+            flow.keeps_members && flow.stops && flow.keeps_last_job() && flow.group.is_none_or(|name| name == group)
+        };
+        let mut members = self.flows.values().filter(relies).flat_map(|flow| flow.members.values());
+        members.any(|member| self.family(member).iter().any(|(_, other)| other == id))
+    }
+
     /// Returns whether a member that has ended still holds its flow back: by an unfinished replay, or by an open dead letter that stops it.
     pub fn awaits_replay(&self, flow: &Flow, member: &Member) -> bool {
         let is_open = |id: &str| self.dead_letters.values().any(|one| one.message.id == id && one.status == "pending");

@@ -61,7 +61,6 @@ pub struct Alias {
     pub queue: Name,
     /// It leads to one of these.
     pub originals: Vec<String>,
-    pub is_replaced: bool,
 }
 
 /// A pop of new messages from the queues whose option has this value.

@@ -2,7 +2,7 @@
 
 use super::duplicates::Push;
 use super::kept_members::Runs;
-use super::{Message, Name, Place, State};
+use super::{Alias, Message, Name, Place, State};
 use crate::time::Moment;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,16 +65,22 @@ pub struct Member {
     pub queue: Name,
     pub partition: Name,
     pub id: String,
+    /// The id that its push has returned. It differs from `id` after a debounce.
+    pub pushed_as: String,
     /// Each outcome that it has had, because a seek or a new group lets a message end again.
     pub outcomes: Outcomes,
     pub has_surely_ended: bool,
     /// Whether its message is deleted.
     pub is_gone: bool,
-    /// Only if its flow keeps it.
+    /// Only if its flow follows replays.
     pub runs: Runs,
 }
 
 impl Flow {
+    pub fn follows_replays(&self) -> bool {
+        self.keeps_members || self.stops
+    }
+
     pub fn takes_members(&self) -> bool {
         self.counts.is_none() && !self.is_closed
     }
@@ -95,6 +101,20 @@ impl Flow {
 }
 
 impl State {
+    /// Lets all ids and flows that have led to a timer lead to the push that replaces it.
+    pub fn replace_timer(&mut self, old: String, new: &Push) {
+        let id = new.message_id.clone().expect("the id of a timer");
+        for member in self.flows.values_mut().flat_map(|flow| flow.members.values_mut()).filter(|one| one.id == old) {
+            (member.id, member.partition) = (id.clone(), new.partition);
+        }
+        let alias = Alias { queue: new.queue, originals: vec![id] };
+        self.aliases
+            .values_mut()
+            .filter(|earlier| earlier.originals == [&*old])
+            .for_each(|earlier| *earlier = alias.clone());
+        self.aliases.insert(old, alias);
+    }
+
     /// Returns `None` unless the group has settled the message.
     pub fn ending(&self, place: &Place, message: &Message) -> Option<Ending> {
         self.position(place).is_settled(message.offset).then_some(())?;
@@ -122,7 +142,7 @@ impl State {
     pub fn observe(&self, flow: &Flow, mut member: Member, if_missing: Outcome) -> Member {
         let is_later = self.timers.values().any(|timer| timer.push.message_id.as_ref() == Some(&member.id))
             || self.flows.values().any(|child| child.id == member.id && child.keeps_last_job());
-        if flow.keeps_members {
+        if flow.follows_replays() {
             member.runs = self.observe_runs(&member, if_missing);
             // After a death, the count looks at replays, and at the groups that were moved or dropped.
             let had = member.runs.all_outcomes();
@@ -135,12 +155,16 @@ impl State {
         let partition = self.queues[member.queue].partitions.get(member.partition);
         let Some(message) = partition.and_then(|found| found.stored().iter().find(|one| one.id == member.id)) else {
             member.outcomes.extend((!member.has_surely_ended).then_some(if_missing));
+            // Another push has stored a replacement, so queen may not know why it is missing.
+            member
+                .outcomes
+                .extend((!member.has_surely_ended && member.id != member.pushed_as).then_some(Outcome::Settled));
             return Member { has_surely_ended: true, is_gone: true, ..member };
         };
         let mut places = self.places_of_partition(member.queue, member.partition);
         places.retain(|place| flow.group.is_none_or(|name| name == place.group));
         let outcomes = |place: &Place| Some(self.counted_ending(place, message)?.outcomes);
-        if flow.keeps_members {
+        if flow.follows_replays() {
             // One group's death counts even if that group is dropped before the others have settled the member.
             member.outcomes.extend(places.iter().filter_map(outcomes).flatten().filter(|&one| one >= Outcome::Expired));
         }

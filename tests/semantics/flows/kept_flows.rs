@@ -7,9 +7,9 @@ use crate::support::{Db, quote};
 const POP_LAST: &str = "queen.pop('last', 'g', subscription_mode => 'all')";
 
 impl Db {
-    /// Returns a sealed flow with this option.
+    /// Returns a sealed flow with only this option.
     async fn flow_with(&self, option: &str, members: usize) -> String {
-        let flow = self.open_flow("").await;
+        let flow = self.open_tolerant_flow("").await;
         self.run(&format!("SELECT queen.configure_flow({flow}, {option} => true)")).await;
         self.run(&format!("SELECT queen.push_to_flow({flow}, 'q', to_jsonb(n)) FROM generate_series(1, {members}) n"))
             .await;

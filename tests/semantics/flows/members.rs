@@ -10,6 +10,13 @@ impl Db {
         quote(&self.rows(&format!("SELECT queen.open_flow('last', '\"all done\"'{more})")).await)
     }
 
+    /// Returns a flow whose last job also follows a failure.
+    pub async fn open_tolerant_flow(&self, more: &str) -> String {
+        let flow = self.open_flow(more).await;
+        self.run(&format!("SELECT queen.configure_flow({flow}, stop_on_failure => false)")).await;
+        flow
+    }
+
     pub async fn add_member(&self, flow: &str, more: &str) -> String {
         quote(&self.rows(&format!("SELECT message_id FROM queen.push_to_flow({flow}, 'q', '1'{more})")).await)
     }
@@ -43,7 +50,7 @@ impl Db {
 async fn a_duplicate_whose_queue_is_dropped_counts_as_cancelled() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let flow = db.open_flow("").await;
+    let flow = db.open_tolerant_flow("").await;
     db.add_member(&flow, ", transaction_id => 'a'").await;
     db.seal(&flow).await;
     db.run("SELECT queen.drop_queue('q')").await;
@@ -53,7 +60,7 @@ async fn a_duplicate_whose_queue_is_dropped_counts_as_cancelled() {
 #[queen_tests::on_both_engines]
 async fn the_last_job_comes_once_when_the_flow_is_sealed_and_all_members_have_ended() {
     let db = Db::new().await;
-    let flow = db.open_flow("").await;
+    let flow = db.open_tolerant_flow("").await;
     db.add_member(&flow, "").await;
     db.settle_next("completed").await;
     assert_eq!(db.last_jobs().await, "");
@@ -97,7 +104,7 @@ async fn members_keep_their_outcome_when_its_evidence_is_deleted_before_the_coun
         ),
     ] {
         let db = Db::new().await;
-        let flow = db.open_flow("").await;
+        let flow = db.open_tolerant_flow("").await;
         db.run(&format!("SELECT queen.push_to_flow({flow}, 'q', '1') FROM generate_series(1, 3)")).await;
         db.seal(&flow).await;
         db.settle_next("completed").await;
@@ -113,7 +120,7 @@ async fn members_keep_their_outcome_when_its_evidence_is_deleted_before_the_coun
 #[queen_tests::on_parallel_engine]
 async fn scheduled_members_are_awaited_until_they_end_or_are_cancelled() {
     let db = Db::new().await;
-    let flow = db.open_flow("").await;
+    let flow = db.open_tolerant_flow("").await;
     db.add_member(&flow, ", delay => '1 day', timer_key => 'replaced'").await;
     let later = db.add_member(&flow, ", delay => '1 day', timer_key => 'replaced'").await;
     for more in [", delay => '1 day'", ""] {
@@ -121,17 +128,17 @@ async fn scheduled_members_are_awaited_until_they_end_or_are_cancelled() {
         db.run(&format!("SELECT queen.cancel('q', {id})")).await;
     }
     db.seal(&flow).await;
-    assert_eq!([db.last_jobs().await, db.flow_has(&flow, "unfinished").await], ["", "1"]);
+    assert_eq!([db.last_jobs().await, db.flow_has(&flow, "unfinished").await], ["", "2"]);
     db.run(&format!("SELECT queen.run_now('q', {later})")).await;
     db.session().await.run("CALL queen.run_timers()").await;
     db.run("SELECT queen.pop('q', auto_ack => true)").await;
-    assert_eq!(db.last_jobs().await, "3 cancelled, 1 completed, 4 total");
+    assert_eq!(db.last_jobs().await, "2 cancelled, 2 completed, 4 total");
 }
 
 #[queen_tests::on_both_engines]
 async fn a_duplicate_member_waits_for_its_original_also_if_the_commit_drops_it() {
     let db = Db::new().await;
-    let flow = db.open_flow("").await;
+    let flow = db.open_tolerant_flow("").await;
     db.push("q", "known").await;
     db.run("BEGIN").await;
     db.add_member(&flow, ", transaction_id => 'known'").await;
@@ -150,7 +157,7 @@ async fn a_duplicate_member_waits_for_its_original_also_if_the_commit_drops_it()
 async fn all_readers_must_settle_a_member_unless_the_flow_names_its_group() {
     let db = Db::new().await;
     for more in ["", ", consumer_group => 'g'"] {
-        let flow = db.open_flow(more).await;
+        let flow = db.open_tolerant_flow(more).await;
         db.add_member(&flow, ", transaction_id => 'a'").await;
         db.seal(&flow).await;
     }
@@ -164,7 +171,7 @@ async fn all_readers_must_settle_a_member_unless_the_flow_names_its_group() {
 #[tokio::test]
 async fn a_last_job_can_be_a_member_of_another_flow_and_can_be_cancelled() {
     let db = Db::new().await;
-    let parent = db.open_flow("").await;
+    let parent = db.open_tolerant_flow("").await;
     let child = format!(", parent => {parent}");
     let (empty, cancelled) = (db.open_flow(&child).await, db.open_flow(&child).await);
     db.run(&format!("SELECT queen.open_flow('dropped', '1'{child})")).await;

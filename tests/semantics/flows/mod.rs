@@ -3,3 +3,4 @@
 mod kept_flows;
 mod members;
 mod parked;
+mod stops;

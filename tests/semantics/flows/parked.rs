@@ -55,6 +55,11 @@ async fn a_flow_is_checked_at_every_second_full_minute_if_all_that_can_end_it_wa
         db.add_retrying_member(&flow, &format!(", '{partition}'")).await;
         assert_eq!(db.park(&flow).await, pause);
     }
+    let several = db.open_flow("").await;
+    for _ in 0..2 {
+        db.add_member(&several, ", delay => '1 day'").await;
+    }
+    assert_eq!(db.park(&several).await, "100");
     let stopped = db.open_flow("").await;
     db.run(&format!("SELECT queen.configure_flow({stopped}, stop_on_failure => true)")).await;
     db.add_member(&stopped, "").await;
@@ -107,7 +112,7 @@ async fn a_flow_ends_promptly_however_its_retrying_member_ends() {
         r#"queen.configure('q', '{"maxWaitTimeSeconds": 1}'), pg_sleep(2); SELECT queen.maintain()"#,
     ] {
         db.run(&format!("SELECT {DROP}")).await;
-        let flow = db.open_flow("").await;
+        let flow = db.open_tolerant_flow("").await;
         db.add_retrying_member(&flow, "").await;
         db.park(&flow).await;
         db.run(&format!("SELECT {call}")).await;

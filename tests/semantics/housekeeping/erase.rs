@@ -102,7 +102,7 @@ async fn an_unclear_or_unapproved_call_erases_nothing() {
 #[queen_tests::on_both_engines]
 async fn a_flow_counts_its_erased_members() {
     let db = Db::new().await;
-    let flow = db.rows("SELECT queen.open_flow('last', '1')").await;
+    let flow = db.rows("SELECT queen.configure_flow(queen.open_flow('last', '1'), stop_on_failure => false)").await;
     db.run(&format!("SELECT queen.push_to_flow('{flow}', 'q', '1', 'p', delay => d) FROM unnest('{{NULL,NULL,NULL,1d}}'::interval[]) d")).await;
     db.run("SELECT queen.pop('q', auto_ack => true); SELECT queen.pop('q')").await;
     db.run(&format!("SELECT queen.seal_flow('{flow}'), queen.erase('q', 'p', 'why'), pg_sleep(5)")).await;

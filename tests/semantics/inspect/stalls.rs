@@ -40,6 +40,16 @@ async fn a_flow_behind_a_dead_letter_is_stalled_until_that_is_closed() {
     assert_eq!(db.rows("SELECT * FROM queen.stalls()").await, "");
 }
 
+#[tokio::test]
+async fn a_flow_is_stalled_while_its_last_job_waits_for_a_replay() {
+    let (db, clock) = with_flow("", "").await;
+    db.settle_next("dlq").await;
+    assert_eq!([db.last_jobs().await, db.rows("SELECT * FROM queen.stalls()").await], ["", ""]);
+    assert_eq!(after_an_hour(&db, &clock, "").await, "flow|dead|~");
+    db.replay_open().await;
+    assert_eq!(db.rows("SELECT * FROM queen.stalls()").await, "");
+}
+
 fn nack(how: &str) -> String {
     format!("SELECT queen.nack(lease_id, transaction_id, {how}) FROM queen.pop({POP})")
 }

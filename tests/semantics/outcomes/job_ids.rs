@@ -94,13 +94,12 @@ async fn a_timer_that_fires_as_a_duplicate_leads_to_the_original() {
 }
 
 #[tokio::test]
-async fn a_replaced_timer_leads_to_its_successor_but_does_not_cancel_it() {
+async fn a_replaced_timer_leads_to_its_successor() {
     let db = Db::new().await;
     let keyed = ", delay => '1 hour', timer_key => 'k'";
     let cancelled = db.enqueue("a", keyed).await;
     db.run("SELECT queen.cancel_timer('q', 'k')").await;
     let ids = [db.enqueue("b", keyed).await, db.enqueue("c", keyed).await, db.enqueue("d", keyed).await];
-    assert!(db.notices(&format!("SELECT queen.cancel('q', {})", ids[0])).contains("WARNING"));
     assert_eq!(db.answer_for(&ids[0]).await, "scheduled");
     assert_eq!(db.ask("run_now", &ids[0]).await, "due");
     db.run("CALL queen.run_timers()").await;
@@ -111,6 +110,35 @@ async fn a_replaced_timer_leads_to_its_successor_but_does_not_cancel_it() {
     assert_eq!(db.answer_for(&cancelled).await, "cancelled");
 }
 
+#[tokio::test]
+async fn the_id_of_a_replaced_timer_cancels_its_successor() {
+    let keyed = ", delay => '1 hour', timer_key => 'k'";
+    for step in ["scheduled", "unwritten", "stored"] {
+        let db = Db::new().await;
+        db.push("q", "first").await;
+        db.settle_next("completed").await;
+        let earlier = db.enqueue("a", keyed).await;
+        db.run("SELECT queen.cancel_timer('q', 'k')").await;
+        let old = db.enqueue("b", keyed).await;
+        db.run("BEGIN").await;
+        let ids = [db.enqueue("c", keyed).await, db.enqueue("d", keyed).await];
+        if step != "unwritten" {
+            db.run("COMMIT").await;
+        }
+        if step == "stored" {
+            db.ask("run_now", &old).await;
+            db.run("CALL queen.run_timers()").await;
+        }
+        assert_eq!(db.ask("cancel", &earlier).await, "unknown", "{step}");
+        assert_eq!(db.ask("cancel", &old).await, "cancelled", "{step}");
+        db.run("COMMIT").await;
+        for id in [&old, &ids[0], &ids[1]] {
+            assert_eq!(db.answer_for(id).await, "cancelled", "{step}");
+        }
+        assert_eq!([db.rows("SELECT count(*) FROM queen.timers").await, db.pop(POP).await.ids], ["0", ""], "{step}");
+    }
+}
+
 #[queen_tests::on_both_engines]
 async fn a_second_group_neither_breaks_the_question_nor_hides_a_skip() {
     let db = Db::new().await;
@@ -119,7 +147,7 @@ async fn a_second_group_neither_breaks_the_question_nor_hides_a_skip() {
         "SELECT queen.pop('q', g, subscription_mode => 'all', auto_ack => true) FROM unnest('{g,billing}'::text[]) g",
     )
     .await;
-    let flow = db.open_flow("").await;
+    let flow = db.open_tolerant_flow("").await;
     let member = db.add_member(&flow, "").await;
     db.seal(&flow).await;
     db.return_next(7).await;

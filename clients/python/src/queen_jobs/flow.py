@@ -1,4 +1,4 @@
-"""Seals, cancels and looks up flows: sets of jobs, with one last job that runs when all of them have ended."""
+"""Seals, cancels and looks up flows: sets of jobs, with one last job that runs when all of them are completed."""
 
 from collections.abc import Awaitable
 from typing import Any, overload
@@ -53,7 +53,7 @@ def flow_members(connection: AsyncConnection | AsyncQuery, flow_id: UUID | str) 
 def flow_members(connection: Connection | AsyncConnection | Query | AsyncQuery, flow_id: UUID | str) -> Any:
     """Return what has become of each member, in the order in which they were added. Their values are plain JSON.
 
-    The flow needs `keep_members` or `stop_on_failure`. In its last job, pass `current_job().job_id`.
+    The flow needs `keep_members=True` or `stop_on_failure=True`. In its last job, pass `current_job().job_id`.
     """
     driver, checked_id = driver_of(connection, "queen_jobs.flow_members"), read_id(flow_id, "flow")
 

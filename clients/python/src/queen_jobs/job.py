@@ -77,7 +77,8 @@ class Job(Generic[P, R]):
         """Whether `queen.job_result` shows the arguments and the traceback."""
         self.flow_name: str | None = None
         self.flow_group: str | None = None
-        self.keeps_members = self.stops_on_failure = False
+        self.keeps_members = False
+        self.stops_on_failure: bool | None = None
         self.rates: dict[str, tuple[int, int]] = {}
         """By queue, because a copy of the job can have another one."""
         self.schedules: list[Schedule] = []
@@ -228,8 +229,8 @@ class Job(Generic[P, R]):
         - `name`: what the console calls the flow. By default, it is the job's name.
         - `group`: wait only for this consumer group. By default, a member has ended when it has for all its groups.
         - `keep_members`: keep the members' outcomes and results for `flow_members`, and wait for their replays.
-        - `stop_on_failure`: run this job only if all members are completed. While one is a dead letter, the flow waits
-          for its replay. This keeps the members, too.
+        - `stop_on_failure`: pass false to run this job however the members have ended, as a report or a cleanup needs.
+          By default, it runs only if all are completed. True also keeps the members.
         """
         changed = copy(self)
         changed.flow_name, changed.flow_group = name or self.flow_name, group or self.flow_group
@@ -249,7 +250,8 @@ class Job(Generic[P, R]):
         """Open a flow whose last job is this call. Return the id of the flow, which is also that of the job.
 
         Enqueue the members with the option `flow`, and then call `seal_flow`. The job is enqueued once, when all
-        members have ended in any way. If it has the option `flow` itself, it is a member of that other flow.
+        members are completed. While one is a dead letter, the flow waits for its replay. If the job has the option
+        `flow` itself, it is a member of that other flow.
         """
         return open_flow(connection, self, self._payload(args, kwargs))
 

@@ -30,6 +30,7 @@ from .context import Context, current
 from .enqueue import Priority
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowState
 from .job import Job
+from .policy import Fatal
 from .subscriber import Subscriber
 
 MAX_FOLLOWING_JOBS = 10_000
@@ -154,9 +155,12 @@ class Jobs(list[CapturedJob]):
         try:
             function = partial(job.function, **job.arguments(payload, convert=self._convert))
             yield call_into(returned, function) if job.keep_result else function()
-            self._started[key] = "done"
             if result := final_result(context, returned):
+                is_committed = context.is_completed or context.is_under_once
+                if result.problem and not is_committed and self._flows.needs_result(captured.id):
+                    raise Fatal(result.problem)
                 row.update(result_text=result.text, result_error=result.problem)
+            self._started[key] = "done"
             self._end(captured, "completed")
         except BaseException as error:
             self._started[key] = "dead"
@@ -199,7 +203,7 @@ class Jobs(list[CapturedJob]):
             if outcome := self._results[call["queue"], job_id].get("outcome"):
                 self._flows.end_member(job_id, outcome)
         for other in replaced:
-            self._end(other, "cancelled")
+            self._flows.hand_over(other.id, job_id)
             self._replaced_by[other.id] = job_id
         return job_id
 
@@ -255,6 +259,7 @@ class Jobs(list[CapturedJob]):
 
     def cancel(self, queue: str, job_id: UUID) -> Cancelled:
         """Remove a job from the list. `queen_jobs.cancel` calls this."""
+        job_id = self._resolve(job_id)
         for index, captured in enumerate(self):
             if (captured.queue, captured.id) == (queue, job_id):
                 del self[index]
@@ -278,15 +283,13 @@ class Jobs(list[CapturedJob]):
 
     def result(self, queue: str, job_id: UUID) -> dict[str, Any]:
         """Return what is known about a job. `Job.result` calls this."""
-        return self._row(queue, self._resolve(job_id))
+        job_id = self._resolve(job_id)
+        return {"state": self.state(queue, job_id), **self._results.get((queue, job_id), {})}
 
     def _resolve(self, job_id: UUID) -> UUID:
         while job_id in self._replaced_by:
             job_id = self._replaced_by[job_id]
         return job_id
-
-    def _row(self, queue: str, job_id: UUID) -> dict[str, Any]:
-        return {"state": self.state(queue, job_id), **self._results.get((queue, job_id), {})}
 
     def open_flow(self, job: Job[..., Any], argument: str, name: str) -> UUID:
         """Keep a job until its flow finishes. `Job.open_flow` calls this."""
@@ -296,7 +299,7 @@ class Jobs(list[CapturedJob]):
         self._last_jobs[last.queue, last.id] = last
         if job.keeps_members or job.stops_on_failure:
             self._flows.keeping.add(last.id)
-        if job.stops_on_failure:
+        if job.stops_on_failure is not False:
             self._flows.stopping.add(last.id)
         return last.id
 
@@ -313,14 +316,15 @@ class Jobs(list[CapturedJob]):
         members = self._flows.members(flow_id)
         if flow_id not in self._flows.keeping:
             raise ValueError(f"flow {flow_id} does not keep its members; open it with the option keep_members")
-        return [self._row(queue, job_id) | {"message_id": str(job_id)} for queue, job_id in members]
+        return [self.result(queue, job_id) | {"message_id": str(job_id)} for queue, job_id in members]
 
     def cancel_flow(self, flow_id: UUID) -> int:
         """Remove a flow's jobs, and return their number. `queen_jobs.cancel_flow` calls this."""
         members, flows = self._flows.members(flow_id), self._flows.states
         count = int(self.cancel(flows[flow_id].queue, flow_id) == "cancelled")
         self._flows.seal(flow_id)
-        for queue, job_id in members:
+        # A replacement is cancelled only if it is a member itself.
+        for queue, job_id in (member for member in members if member[1] not in self._replaced_by):
             count += self.cancel_flow(job_id) if job_id in flows else self.cancel(queue, job_id) == "cancelled"
         return count
 

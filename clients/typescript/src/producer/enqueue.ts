@@ -176,7 +176,8 @@ class DatabaseStore implements Store {
     const headers = ownHeaders ? ownHeaders[0] : named.headers;
     const values = [job.queue, bodies[0], named.partition, headers, name, named.flowId, group];
     const texts = values.map((value) => value ?? "");
-    const call = keepsMembers ? `queen.configure_flow(${OPEN_FLOW}, true, ${stopsOnFailure})` : OPEN_FLOW;
+    const configured = `queen.configure_flow(${OPEN_FLOW}, ${keepsMembers}, ${stopsOnFailure ?? "NULL"})`;
+    const call = keepsMembers || stopsOnFailure !== undefined ? configured : OPEN_FLOW;
     return fetchText(this.query, `SELECT ${call}::text AS result`, texts);
   }
 

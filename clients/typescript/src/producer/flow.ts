@@ -1,4 +1,4 @@
-// Flows: a set of jobs, and a last job that runs when all of them have ended. A job's `openFlow` creates one.
+// Flows: a set of jobs, and a last job that runs when all of them are completed. A job's `openFlow` creates one.
 
 import type { Database } from "../drivers/database.js";
 import { type EnqueueOptions, flowId, storeOf } from "./enqueue.js";
@@ -14,8 +14,8 @@ export interface FlowOptions
   /** Keep the members' outcomes and results for `flowMembers`, and wait for their replays. */
   keepMembers?: boolean | undefined;
   /**
-   * Run the last job only if all members are completed. While one is a dead letter, the flow waits for its replay. This
-   * keeps the members, too.
+   * Pass false to run the last job however the members have ended, as a report or a cleanup needs. By default, it runs
+   * only if all are completed. True also keeps the members.
    */
   stopOnFailure?: boolean | undefined;
 }
@@ -42,8 +42,8 @@ export interface FlowMember<Result = unknown> extends JobResult<Result> {
 }
 
 /**
- * Returns what has become of each member, in the order in which they were added. The flow needs `keepMembers` or
- * `stopOnFailure`. In its last job, pass the `id` of the context.
+ * Returns what has become of each member, in the order in which they were added. The flow needs `keepMembers: true` or
+ * `stopOnFailure: true`. In its last job, pass the `id` of the context.
  */
 export async function flowMembers<Result = unknown>(database: Database, id: string): Promise<FlowMember<Result>[]> {
   const rows = await storeOf(database).flowMembers(flowId("id", id));

@@ -147,5 +147,6 @@ export interface FlowSettings {
   name: string;
   group: string | undefined;
   keepsMembers: boolean;
-  stopsOnFailure: boolean;
+  /** A flow stops unless this is false. */
+  stopsOnFailure: boolean | undefined;
 }

@@ -36,6 +36,9 @@ export interface CapturedEvent {
 
 export const isPending = ({ state }: Entry) => state === "waiting" || state === "scheduled";
 
+/** Returns the job that has replaced this one, or else itself. */
+const latest = (entry: Entry): Entry => (entry.replacedBy ? latest(entry.replacedBy) : entry);
+
 /** Returns whether a new job replaces this one, or is its duplicate. A scheduled job is due when `run` reaches it. */
 function isTwin(entry: Entry, { partition, timerKey, transactionId, uniqueUntil }: PushArguments): boolean {
   const { named, state } = entry;
@@ -78,13 +81,12 @@ export class Recorder implements Store {
     if (twin) {
       twin.state = "unknown";
       twin.replacedBy = this.entries.at(-1);
-      this.#giveUpFailedFlows();
     }
     return ids;
   }
 
   async cancel(job: AnyJob, id: string): Promise<Cancelled> {
-    const entry = this.#find(job, id);
+    const entry = this.#resolve(job, id);
     if (!entry || entry.state === "unknown") return "unknown";
     if (!isPending(entry)) return entry.state === "running" ? "running" : "done";
     entry.state = "unknown";
@@ -124,15 +126,23 @@ export class Recorder implements Store {
   /** Children come after their parents. */
   #giveUpFailedFlows(): void {
     for (const last of [...this.entries].reverse()) {
-      if (last.flow?.stopsOnFailure && last.flow.members.some(({ state }) => state === "unknown"))
-        last.state = "unknown";
+      const hasFailed = last.flow?.members.some((member) => latest(member).state === "unknown");
+      if (hasFailed && last.flow?.stopsOnFailure !== false) last.state = "unknown";
     }
+  }
+
+  /** Returns whether a last job relies on the result of this job. */
+  needsResult(entry: Entry): boolean {
+    const flows = this.entries.filter(isPending).flatMap(({ flow }) => flow ?? []);
+    return flows.some(
+      (flow) => flow.keepsMembers && flow.stopsOnFailure !== false && flow.members.map(latest).includes(entry),
+    );
   }
 
   async flowMembers(id: string): Promise<MemberRow[]> {
     const { keepsMembers, members } = this.#flow(id);
     if (!keepsMembers) throw new Error(`the flow ${id} does not keep its members; open it with \`keepMembers\``);
-    return members.map((member) => ({ ...this.#rowOf(member), id: member.id, queue: member.job.queue }));
+    return members.map((member) => ({ ...this.#rowOf(latest(member)), id: member.id, queue: member.job.queue }));
   }
 
   async cancelFlow(id: string): Promise<CancelledFlow> {
@@ -158,7 +168,7 @@ export class Recorder implements Store {
   flowRow(id: string): FlowRow | undefined {
     const last = this.#lastJob(id);
     if (!last?.flow) return undefined;
-    const { members } = last.flow;
+    const members = last.flow.members.map(latest);
     const count = (wanted: JobState) => members.filter(({ state }) => state === wanted).length;
     const [total, completed, cancelled] = [members.length, count("done"), count("unknown")];
     const unfinished = total - completed - cancelled;
@@ -194,13 +204,8 @@ export class Recorder implements Store {
   }
 
   #resolve(job: AnyJob, id: string): Entry | undefined {
-    let entry = this.#find(job, id);
-    while (entry?.replacedBy) entry = entry.replacedBy;
-    return entry;
-  }
-
-  #find(job: AnyJob, id: string): Entry | undefined {
-    return this.entries.find((entry) => entry.id === id && entry.job.queue === job.queue);
+    const entry = this.entries.find((entry) => entry.id === id && entry.job.queue === job.queue);
+    return entry && latest(entry);
   }
 
   #add(batch: Batch<AnyJob>, flow?: Entry["flow"]): string[] {

@@ -75,6 +75,8 @@ pub enum JobResult {
     ValueOfOnlyRun(String),
     /// Why there is no value, for the reader. It quotes nothing of the value.
     Problem(String),
+    /// The same, from a job whose work commits with its completion. So no flow may turn it into a dead letter.
+    ProblemOfCommittedWork(String),
 }
 
 impl JobResult {
@@ -94,7 +96,12 @@ impl JobResult {
 
     /// Makes a value outlast a seek back.
     pub fn of_only_run(self) -> Self {
-        if let Self::Value(json) = self { Self::ValueOfOnlyRun(json) } else { self }
+        if let Self::Value(json) = self { Self::ValueOfOnlyRun(json) } else { self.of_committed_work() }
+    }
+
+    /// Keeps a problem from failing the job.
+    pub fn of_committed_work(self) -> Self {
+        if let Self::Problem(problem) = self { Self::ProblemOfCommittedWork(problem) } else { self }
     }
 
     /// Takes the consumer's own explanation.

@@ -22,6 +22,8 @@ pub enum Cause {
     Unread,
     /// An open dead letter blocks its key.
     Blocked,
+    /// It is an open dead letter, which stops its flow.
+    Dead,
 }
 
 impl Cause {
@@ -32,6 +34,7 @@ impl Cause {
             Self::Deferred => "deferred",
             Self::Unread => "unread",
             Self::Blocked => "blocked",
+            Self::Dead => "dead",
         }
     }
 }

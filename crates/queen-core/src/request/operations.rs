@@ -4,6 +4,7 @@ use super::acks::{AckItem, parse_acks};
 use super::items::{PUSH_OPTIONS, PushItem};
 use super::timers::{TimerOperation, parse_timers};
 use crate::input::slips::{self, Misplaced};
+use crate::jobs::outcome::JobResult;
 use crate::payload::{PayloadError, raw};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -134,7 +135,8 @@ fn ack(index: usize, json: &str) -> Result<Vec<Operation<'_>>, PayloadError> {
         }
         error => error,
     })?;
-    Ok(items.into_iter().map(|item| Operation::Ack { item, consumer_group: group.clone() }).collect())
+    let items = items.into_iter().map(|item| AckItem { result: item.result.map(JobResult::of_committed_work), ..item });
+    Ok(items.map(|item| Operation::Ack { item, consumer_group: group.clone() }).collect())
 }
 
 const PUSH_KEYS: [&str; 7] = ["queue", "payload", "data", "partition", "transactionId", "traceId", "headers"];

@@ -96,15 +96,13 @@ pub enum Statement {
     },
 }
 
-/// What a flow does with its members. Each value includes those before it.
+/// What a flow does with its members.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub enum Members {
-    #[default]
-    Counted,
-    Kept,
-    /// The last job needs all of them completed.
-    Required,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Members {
+    pub are_kept: bool,
+    /// Whether the last job runs however they have ended.
+    pub may_fail: bool,
 }
 
 /// A job with the options of `queen.push_items`. Times are seconds.

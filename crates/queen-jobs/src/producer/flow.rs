@@ -1,4 +1,4 @@
-//! Flows: a set of jobs, and a last job that runs when all of them have ended.
+//! Flows: a set of jobs, and a last job that runs when all of them are completed.
 
 use super::enqueue::{Options, push, submit};
 use super::result::{JobResult, time};
@@ -129,13 +129,17 @@ impl FlowOptions {
 
     /// Keeps the members' outcomes and results for [`flow_members`], and waits for their replays.
     pub fn keep_members(self) -> Self {
-        Self { members: self.members.max(Members::Kept), ..self }
+        Self { members: Members { are_kept: true, ..self.members }, ..self }
     }
 
-    /// Runs the last job only if all members are completed. While one is a dead letter, the flow waits for its replay. This keeps
-    /// the members, too.
+    /// Runs the last job only if all members are completed, as by default, and also keeps the members.
     pub fn stop_on_failure(self) -> Self {
-        Self { members: Members::Required, ..self }
+        Self { members: Members { are_kept: true, may_fail: false }, ..self }
+    }
+
+    /// Runs the last job however the members have ended, as a report or a cleanup needs.
+    pub fn run_on_failure(self) -> Self {
+        Self { members: Members { may_fail: true, ..self.members }, ..self }
     }
 
     /// Sets the options of the last job. [`Options::flow`] makes it a member of another flow. A time, a unique key and a
@@ -146,7 +150,8 @@ impl FlowOptions {
 }
 
 /// Opens a flow, and returns its id for [`Options::flow`] and [`seal_flow`]. `last_job` is enqueued once, when the flow is
-/// sealed and all its members have ended, in whichever way. It has the same id, so you can cancel it, or wait for it.
+/// sealed and all its members are completed. While one is a dead letter, the flow waits for its replay. The job has the id of
+/// the flow, so you can cancel it, or wait for it.
 ///
 /// # Errors
 /// Those of [`enqueue`](crate::enqueue).

@@ -1,13 +1,13 @@
 //! Deletes the records that last as long as a job does: its other ids, and the members of its flow.
 
 use super::{Deleted, ENDED_DAYS};
+use crate::broker::flows::members;
 use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::flows::flow_member::{self, Kind};
-use crate::tables::outcomes::kept_outcome;
 use crate::tables::produce::job_alias::{self, CHECK_INTERVAL};
 use queen_core::id;
 use queen_core::jobs::lifecycle::Stage;
@@ -36,11 +36,17 @@ pub fn aliases() -> Deleted {
     deleted
 }
 
-/// A flow that keeps its members stays while its last job is unfinished, or can be replayed.
+/// A flow that does not keep its members still lists those that have failed.
+pub const HAS_LIST: &str =
+    "(keeps_members OR EXISTS (SELECT FROM queen.flow_member m WHERE m.flow_id = flow.flow_id OFFSET 0))";
+
+/// A flow with a list of members stays while its last job is unfinished, or can be replayed.
 pub fn kept_flows() -> Deleted {
     const TASK: &str = "deleting flows";
-    let statement = "SELECT tenant, queue, flow_id FROM queen.flow WHERE ended_at < now() - make_interval(hours => 24 * $1) \
-        AND keeps_members AND check_at < now() ORDER BY ended_at LIMIT $2 FOR UPDATE SKIP LOCKED";
+    let statement = &format!(
+        "SELECT tenant, queue, flow_id FROM queen.flow WHERE ended_at < now() - make_interval(hours => 24 * $1) \
+         AND {HAS_LIST} AND check_at < now() ORDER BY ended_at LIMIT $2 FOR UPDATE SKIP LOCKED"
+    );
     let last_jobs = spi::query(TASK, statement, &[ENDED_DAYS.into(), (BATCH as i64).into()], |row| {
         let (tenant, message_id) =
             (spi::read_id(&row[1])?.unwrap_or_default(), spi::read_id(&row[3])?.unwrap_or_default());
@@ -59,10 +65,7 @@ pub fn kept_flows() -> Deleted {
             continue;
         }
         for (tid, member) in flow_member::of_flow(&tables, job.message_id, Kind::Member..=Kind::Replay, MAX_MEMBERS) {
-            if flow_member::of_message(&tables, member.tenant, &member.queue, member.message_id).len() == 1 {
-                kept_outcome::delete(&tables, member.tenant, &member.queue, member.message_id);
-            }
-            flow_member::delete(&tables, tid);
+            members::delete(&tables, tid, &member);
             rows += 1;
         }
         if rows >= MAX_MEMBERS {

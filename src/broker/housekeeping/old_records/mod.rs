@@ -120,7 +120,8 @@ fn replay_plans() -> Deleted {
 const ENDED_DAYS: i32 = 7;
 
 fn ended_jobs() -> Deleted {
-    let rows = [("flow", "ended_at", "AND NOT keeps_members"), ("cancelled_timer", "at", "")].map(|(table, time, only)| {
+    let without_list = format!("AND NOT {}", ids::HAS_LIST);
+    let rows = [("flow", "ended_at", &*without_list), ("cancelled_timer", "at", "")].map(|(table, time, only)| {
         let statement = format!(
             "DELETE FROM queen.{table} WHERE ctid = ANY (ARRAY( \
                  SELECT ctid FROM queen.{table} WHERE {time} < {LIMIT} {only} ORDER BY {time} LIMIT $2 FOR UPDATE SKIP LOCKED))"

@@ -36,7 +36,8 @@ async def count() -> FlowCounts | None:
 
 async def test_results_and_flows():
     outer = count.open_flow(db)
-    inner = count.with_options(flow=outer).with_flow_options(name="days", group="__QUEUE_MODE__").open_flow(db)
+    report = count.with_flow_options(name="days", group="__QUEUE_MODE__", stop_on_failure=False)
+    inner = report.with_options(flow=outer).open_flow(db)
     dead, first, second = day.with_options(flow=inner).enqueue_many(db, [{"n": n} for n in range(3)])
     assert [seal_flow(db, one) for one in (outer, inner, inner)] == [True, True, False]
     with pytest.raises(TimeoutError):

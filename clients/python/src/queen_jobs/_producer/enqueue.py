@@ -48,7 +48,7 @@ class Enqueueable(Protocol):
     flow_name: str | None
     flow_group: str | None
     keeps_members: bool
-    stops_on_failure: bool
+    stops_on_failure: bool | None
 
 
 def merge(earlier: Options, later: Options) -> Options:

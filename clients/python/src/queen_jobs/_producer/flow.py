@@ -17,12 +17,12 @@ _OPEN = """
 SELECT to_json({call})::text
   FROM json_to_record(CAST(
 $1
-       AS text)::json) o (items text, name text, consumer_group text, stops boolean),
+       AS text)::json) o (items text, name text, consumer_group text, keeps boolean, stops boolean),
        json_to_recordset(o.items::json) j (queue text, payload jsonb, partition text, headers jsonb, "flowId" uuid)"""
 _CALL = """queen.open_flow(j.queue, j.payload, coalesce(j.partition, 'Default'), j.headers, o.name, j."flowId",
                                o.consumer_group)"""
 OPEN = _OPEN.format(call=_CALL)
-OPEN_KEEPING = _OPEN.format(call=f"queen.configure_flow({_CALL}, true, o.stops)")
+OPEN_CONFIGURED = _OPEN.format(call=f"queen.configure_flow({_CALL}, o.keeps, o.stops)")
 
 MEMBERS = """
 SELECT coalesce(json_agg(to_jsonb(m) - 'result' ORDER BY m.ordinality), '[]')::text FROM queen.flow_members(CAST(
@@ -57,8 +57,9 @@ def open_flow(connection: object, job: Enqueueable, payload: Mapping[str, Any]) 
         if recorders:
             recorder = recorders[-1]
             return driver.answer(lambda: recorder.open_flow(job, argument, name))
-        flow = {"items": argument, "name": name, "consumer_group": job.flow_group, "stops": job.stops_on_failure}
-        return driver.fetch(OPEN_KEEPING if job.keeps_members or job.stops_on_failure else OPEN, encode(flow), UUID)
+        keeps, stops = job.keeps_members, job.stops_on_failure
+        flow = {"items": argument, "name": name, "consumer_group": job.flow_group, "keeps": keeps, "stops": stops}
+        return driver.fetch(OPEN_CONFIGURED if keeps or stops is not None else OPEN, encode(flow), UUID)
 
     return tell_outcome(driver, send)
 

@@ -53,6 +53,15 @@ class CapturedFlows:
         """Return the queue and the id of each member."""
         return self._members[self._get(flow_id).id]
 
+    def hand_over(self, replaced_id: UUID, job_id: UUID) -> None:
+        """Let the flows that wait for a job wait for its replacement."""
+        self._of_member[job_id] += self._of_member.pop(replaced_id, ())
+
+    def needs_result(self, job_id: UUID) -> bool:
+        """Return whether a last job relies on the result of this job."""
+        waiting = (one for one in self._of_member.get(job_id, ()) if self.states[one].state != "cancelled")
+        return any(one in self.keeping and one in self.stopping for one in waiting)
+
     def end_member(self, job_id: UUID, outcome: str) -> None:
         """Count a job in the flows that wait for it."""
         for flow_id in self._of_member.pop(job_id, ()):

@@ -26,7 +26,7 @@ impl Connection for &MemoryBackend {
                 if let Some(result) = result {
                     key.progress.keep_result(|| result);
                 }
-                self.settle_one(&key, &Settlement::Completed).to_string()
+                self.settle_one(&key, &Settlement::Committed).to_string()
             }
             Statement::Result { queue, message_id, .. } => {
                 let queues = self.lock();
@@ -54,6 +54,7 @@ impl Connection for &MemoryBackend {
                 self.lock().processed.insert((consumer, group, message_id)).to_string()
             }
             Statement::Cancel { queue, message_id } => {
+                let message_id = self.lock().resolve(&queue, message_id);
                 let status = self.lock().cancel(&queue, message_id);
                 // The next job of an ordered partition may be free.
                 self.0.changed.notify_waiters();

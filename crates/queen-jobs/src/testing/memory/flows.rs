@@ -56,6 +56,19 @@ impl Queues {
         }
     }
 
+    /// Lets the flows that wait for a job wait for the one that does its work.
+    pub(super) fn hand_over(&mut self, dropped: &Stored, successor: Uuid) {
+        self.record(dropped).replaced_by = Some(successor);
+        let flows = self.memberships.remove(&dropped.id).unwrap_or_default();
+        self.memberships.entry(successor).or_default().extend(flows);
+    }
+
+    /// Returns whether a last job relies on the result of this job.
+    pub(super) fn needs_result(&self, job: Uuid) -> bool {
+        let mut flows = self.memberships.get(&job).into_iter().flatten().filter_map(|flow| self.flows.get(flow));
+        flows.any(|flow| flow.rule.are_kept && !flow.rule.may_fail && flow.stage != FlowStage::Cancelled)
+    }
+
     pub(super) fn open_flow(&mut self, last_job: Stored, name: String, rule: Members) -> Result<Uuid, Error> {
         self.check_flow(last_job.flow)?;
         let last_job = self.enrol(last_job);
@@ -91,7 +104,7 @@ impl Queues {
         }
         stored.unfinished -= 1;
         self.waiting.extend(stored.finish());
-        if stored.rule == Members::Required && outcome == JobOutcome::Cancelled {
+        if !stored.rule.may_fail && outcome == JobOutcome::Cancelled {
             let queue = stored.last_job.queue.clone();
             self.cancel(&queue, flow);
         }
@@ -99,10 +112,11 @@ impl Queues {
 
     pub(super) fn flow_members(&mut self, flow: Uuid) -> Result<Value, Error> {
         let stored = self.flow(flow)?;
-        if stored.rule == Members::Counted {
+        if !stored.rule.are_kept {
             return Err(Error::Database(format!("flow {flow} does not keep its members").into()));
         }
-        Ok(stored.members.clone().into_iter().map(|(queue, id)| json!([id, self.result(queue, id)])).collect())
+        let members = stored.members.clone().into_iter();
+        Ok(members.map(|(queue, id)| json!([id, self.result(queue.clone(), self.resolve(&queue, id))])).collect())
     }
 
     /// Returns the number of cancelled jobs.
@@ -142,7 +156,7 @@ impl Queues {
 impl StoredFlow {
     /// Returns the last job if its time has come.
     fn finish(&mut self) -> Option<Stored> {
-        let is_stopped = self.rule == Members::Required && self.counts.completed < self.counts.total;
+        let is_stopped = !self.rule.may_fail && self.counts.completed < self.counts.total;
         (self.stage == FlowStage::Sealed && self.unfinished == 0 && !is_stopped).then(|| {
             self.stage = FlowStage::Finished;
             let mut job = self.last_job.clone();

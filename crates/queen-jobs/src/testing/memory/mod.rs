@@ -21,6 +21,7 @@ use crate::job::Priority;
 use crate::values::envelope::{Envelope, Origin};
 use crate::values::headers::{DEADLINE_HEADER, Headers};
 use crate::values::outcomes::JobOutcome;
+use crate::values::returned::Returned;
 pub use attempt_log::AttemptLog;
 use jiff::Timestamp;
 use rate::Window;
@@ -106,12 +107,12 @@ impl Queues {
         while let Some(index) = self.waiting.iter().position(is_due) {
             let job = &self.waiting[index];
             let is_twin = |one: &Stored| one.holds_key_of(job) && !one.is_started && one.body.get() == job.body.get();
-            match self.waiting.iter().any(is_twin) {
-                true => {
+            match self.waiting.iter().find(|one| is_twin(one)).map(|original| original.id) {
+                Some(original) => {
                     let twin = self.waiting.remove(index);
-                    self.end(&twin, JobOutcome::Cancelled);
+                    self.hand_over(&twin, original);
                 }
-                false => self.waiting[index].awaits_key = false,
+                None => self.waiting[index].awaits_key = false,
             }
         }
     }
@@ -365,13 +366,10 @@ impl MemoryBackend {
         let status = replaced.as_ref().is_some_and(has_other_type).then_some("replaced_other_type");
         let job = queues.enrol(job);
         if let Some(replaced) = &replaced {
-            queues.record(replaced).replaced_by = Some(job.id);
+            queues.hand_over(replaced, job.id);
         }
         let id = job.id;
         queues.waiting.push(job);
-        if let Some(replaced) = replaced {
-            queues.end(&replaced, JobOutcome::Cancelled);
-        }
         drop(queues);
         self.0.changed.notify_waiters();
         (id, status)
@@ -420,7 +418,17 @@ impl MemoryBackend {
         queues.skip_runs(now);
         let Some((_, mut job)) = queues.taken.remove(&key.message_id) else { return false };
         let due = |after: &Duration| now + (*after).min(MAX_PAUSE);
+        let lost_result = match key.progress.result() {
+            Some(Returned::Problem(problem)) if queues.needs_result(job.id) => Some(problem.clone()),
+            _ => None,
+        };
         match settlement.for_broker() {
+            Settlement::Completed if lost_result.is_some() => {
+                queues.dead_letters.push((job.envelope(), "flow_needs_result".to_owned()));
+                queues.record(&job).error = lost_result;
+                queues.end(&job, JobOutcome::Dead);
+                queues.block_key_of(&job);
+            }
             Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {
                 queues.acked.push(job.envelope());
                 queues.record(&job).returned = key.progress.result().cloned();
