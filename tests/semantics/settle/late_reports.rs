@@ -89,3 +89,13 @@ async fn a_completion_without_a_lease_id_does_not_pass_a_reported_failure() {
         assert_eq!(db.pop("'q', 'g', batch => 10").await.ids, "a b c d");
     }
 }
+
+#[tokio::test]
+async fn a_conflating_group_completes_its_failed_message_without_a_lease_id() {
+    let db = Db::new().await;
+    db.create_as_queen_mq("q").await;
+    db.push_to("q", "key", "a b c").await;
+    let batch = db.pop("'q', 'g', conflation => true").await;
+    assert_eq!(report(&db, &batch, "c", "failed").await, (true, false));
+    assert_eq!(report(&db, &Batch { lease: String::new(), ..batch }, "c", "completed").await, (true, false));
+}
