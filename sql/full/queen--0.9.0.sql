@@ -260,7 +260,7 @@ COMMENT ON COLUMN queen.ack_result.lease_released IS 'Whether this acknowledgmen
 COMMENT ON COLUMN queen.ack_result.dlq IS 'Whether the message became a dead letter.';
 COMMENT ON COLUMN queen.ack_result.dropped IS 'Whether the message was dropped without a dead letter, because its retries are used up and dead-lettering is off.';
 COMMENT ON COLUMN queen.ack_result.noop IS 'Whether the message was already settled.';
-COMMENT ON COLUMN queen.ack_result.settled IS 'How many messages this acknowledgment settled: its own and the unsettled ones before it in the partition.';
+COMMENT ON COLUMN queen.ack_result.settled IS 'How many offsets this acknowledgment settled: its own, and those before it that the group has ignored or conflated. 0 if its message comes again.';
 
 CREATE TYPE queen.dead_letter AS (
     id              uuid,
@@ -983,7 +983,8 @@ CREATE TABLE queen.replay_plan (
     -- These are NULL in the plans of 0.1.0.
     sources       jsonb,                   -- where the dead letters are from: [{"queue", "consumerGroup", "replayTo" if it is group}]
     repair_payload bytea,                  -- the payload that has repair_hash, until the plan ends
-    repair_is_encrypted boolean
+    repair_is_encrypted boolean,
+    if_overtaken  text                     -- refuse | skip | replay; NULL in the plans up to 0.8.0, which replay
 ) USING heap WITH (fillfactor = 50);
 CREATE INDEX replay_plan_tenant_idx ON queen.replay_plan (tenant, planned_at);
 CREATE INDEX replay_plan_live_idx ON queen.replay_plan (expires_at)
@@ -1046,8 +1047,8 @@ CREATE TABLE queen.substitute (
     qid            bigint NOT NULL,
     pid            bigint NOT NULL,
     place          bigint NOT NULL,        -- offset of the original message
-    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the dead letter is yet to block the key
-    dlq_id         uuid,                   -- NULL if the message was dropped without a dead letter
+    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the message has died ahead of the cursor
+    dlq_id         uuid,                   -- NULL if the message was dropped, or has died ahead and blocks nothing
     taken          boolean NOT NULL,       -- whether it stands in the place; an untaken replay comes at its own offset
     consumer_group text COLLATE "C" NOT NULL
 ) USING heap;
@@ -1119,7 +1120,7 @@ CREATE TABLE queen.flow (
     check_at       timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when counting goes on
     next_member    uuid,                   -- and at which message id
     keeps_members  boolean NOT NULL DEFAULT false,
-    stops_on_failure boolean NOT NULL DEFAULT false,
+    stops_on_failure boolean NOT NULL DEFAULT false,  -- open_flow writes true; this default is for dumps without the column
     is_closed      boolean NOT NULL DEFAULT false,  -- cancelled whole, so it takes no members
     is_stalled     boolean NOT NULL DEFAULT false
 ) USING heap;
@@ -1130,7 +1131,7 @@ CREATE INDEX flow_ended_at_idx ON queen.flow (ended_at) WHERE ended_at IS NOT NU
 ALTER TABLE queen.flow SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 
--- The members of the flows that keep them, and their replays.
+-- The members of the flows that keep them or stop on a failure, and their replays. A flow that does not keep them deletes the completed ones.
 -- Bounded by: ends with its flow
 -- Dumped: yes
 CREATE TABLE queen.flow_member (
@@ -1146,7 +1147,8 @@ CREATE TABLE queen.flow_member (
 ) USING heap;
 CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
 CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);
-ALTER TABLE queen.flow_member SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_member SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 ALTER TABLE queen.flow_member REPLICA IDENTITY FULL;
 
 -- The offsets for which flows wait. A flow is counted as soon as its groups have reached this offset; with the pid 0, at
@@ -1582,7 +1584,8 @@ CREATE TABLE queen.delivery (
     attempts      integer NOT NULL,        -- how often they were delivered
     failures      integer NOT NULL,
     deferrals     integer NOT NULL,        -- how often a consumer gave them back without a failure
-    failing_since timestamptz              -- without failures, it only marks the messages of a failed batch
+    failing_since timestamptz,             -- without failures, it only marks the messages of a failed batch
+    comes_alone   boolean                  -- true or NULL; it has failed with its batch, and the class would have been final
 ) USING heap;
 -- In a partition, the leases come before the messages that wait for a retry.
 CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
@@ -1799,6 +1802,23 @@ CREATE TABLE queen.refused_job (
 CREATE INDEX refused_job_idx ON queen.refused_job (gid, pid, at_offset, at);
 ALTER TABLE queen.refused_job SET (vacuum_truncate = off);
 ALTER TABLE queen.refused_job REPLICA IDENTITY FULL;
+
+-- Messages that an acknowledgment over HTTP has completed in passing, and on which their consumer has not reported yet.
+-- Bounded by: ends when the lease would have expired
+-- Dumped: no
+CREATE TABLE queen.passed_message (
+    gid          bigint NOT NULL,
+    pid          bigint NOT NULL,
+    lease_id     uuid NOT NULL,
+    first_offset bigint NOT NULL,
+    last_offset  bigint NOT NULL,
+    expires_at   timestamptz NOT NULL,
+    attempts     integer NOT NULL
+) USING heap;
+CREATE INDEX passed_message_lease_idx ON queen.passed_message (lease_id, gid, pid, first_offset);
+CREATE INDEX passed_message_offset_idx ON queen.passed_message (gid, pid, first_offset);
+ALTER TABLE queen.passed_message SET (vacuum_truncate = off);
+ALTER TABLE queen.passed_message REPLICA IDENTITY FULL;
 
 -- The messages for which the function process_once has returned true in a call without a group.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
@@ -2137,23 +2157,27 @@ END $$;
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, and to a replay. The id of a
---                   replaced timer cancels nothing, and a WARNING names its successor.
+--   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, to the message that has
+--                   replaced it by its timer_key, and to a replay.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
 --                   groups.
 -- Result: The state of the message before the call.
---         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered.
+--         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered. Or it was a
+--           dead letter, which the call has discarded, so that no replay runs it. A key that this has blocked continues.
 --         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
 --           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
 --           message comes again after a rollback.
---         - done: the group has completed it, or it is a dead letter without a replay.
+--         - done: the group has completed it, or its dead letter is already discarded or deleted.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
---         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both.
+--         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both, but
+--         still dead for a dead letter.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
---         or consumer_group is NULL, and only named groups read the queue).
+--         or consumer_group is NULL, and only named groups read the queue); QN022 (it is a dead letter, and the queue
+--         has requireDiscardApproval).
 -- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
--- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
+-- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event,
+--         queen.dead_letter_record (written).
 -- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
 --        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 -- Read-only: no
@@ -2374,8 +2398,8 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 --
 -- Arguments:
 --   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
---          required. Other keys are ignored, those of push_items with a warning. If jsonb refuses the headers, pop returns
---          NULL for them. transaction_id stands in for a missing transactionId, with a warning if it makes a duplicate.
+--          required. A misspelt key, such as transaction_id, and the further keys of push_items, such as delaySeconds, are
+--          refused. Other keys are ignored. If jsonb refuses the headers, pop returns NULL for them.
 -- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
 --         partition and offset of the stored message.
 -- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
@@ -2524,7 +2548,7 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --
 -- Each time has one run, with the transaction id cron:NAME:2026-03-29T01:00:00Z. After an outage, one run stands for all
 -- missed times. If a change of the clock skips a time, the run follows right after the change. If a time occurs twice, it
--- runs once. Expressions with * or / in the minute or the hour keep their interval instead.
+-- runs once. An expression that matches all 24 hours, such as */15 * * * *, keeps its interval instead.
 --
 -- Any number of sessions can declare the same schedule. A new payload, partition or headers keep the next time, and so does
 -- a run that is due. Runs are stored like the messages of push with deliver_at, but queen.timer_horizon_days does not apply.
@@ -2534,9 +2558,10 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --   queue      Queue name. The first run creates the queue if it is missing.
 --   name       Name of the schedule in this queue, up to 486 bytes.
 --   cron       Minute, hour, day, month and weekday, or @hourly, @daily, @weekly, @monthly or @yearly. Then optionally a time
---              zone; the default is UTC. If both day and weekday are restricted, either may match, also if one is a
---              step such as */7. 5/15 means every 15 from 5 on, and ranges such as 22-2 pass the end. The zone may
---              also come first, as CRON_TZ=Europe/Berlin. An expression that misleads gets a WARNING.
+--              zone; the default is UTC. If both day and weekday are restricted, either may match; then neither may
+--              begin with */, which classic cron reads differently. 5/15 means every 15 from 5 on, and ranges such as 22-2
+--              pass the end. Steps begin again with each hour or day, so a longer one, such as */90 minutes, is refused.
+--              The zone may also come first, as CRON_TZ=Europe/Berlin. EST, MST and UTC+2 have no summer time, and get a WARNING.
 --   payload    Any JSON value.
 --   partition  Partition name.
 --   headers    A JSON object. With "x-skip-if-unfinished": true, a time is skipped while the last run waits or runs.
@@ -2544,7 +2569,7 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --              NULL means never.
 -- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
 --         while a run is due, but not stored yet.
--- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
+-- Errors: 22023 (invalid expression, time zone, runs or x-skip-if-unfinished); those of push for the message. In REPEATABLE READ, 40001 if the
 --         schedule has run or changed since the snapshot.
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
@@ -2607,20 +2632,20 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 -- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
 -- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
--- acknowledgment without leaseId looks for its lease among requiredLeases.
+-- acknowledgment needs a leaseId, or its lease among requiredLeases.
 --
--- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. The call's pushes
--- are stored all the same, with a warning. So push only for the messages before the failed one.
+-- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. If the call also has
+-- pushes or timers, it therefore records only its failures, and answers with the reason ack_rejected.
 --
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
 --               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
---               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
---               a list timers, with operations as in queen.timers_json.
+--               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}, with the further keys
+--               of queen.ack_batch. The object can also have a list timers, with operations as in queen.timers_json.
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
 --         reason and error describe the cause. The result of an acknowledgment has settled and noop, as in queen.ack.
--- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
---         status); 42501 (the caller lacks a permission, or one of the two roles).
+-- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (an
+--         acknowledgment has no lease, an unknown status, or an error without a status); 42501 (the caller lacks a permission, or one of the two roles).
 -- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
@@ -2665,12 +2690,11 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- functions/consume/ack.sql
 
 -- Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
--- In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
+-- In an ordered partition, complete the messages of a lease in the order of their offsets.
 -- With the status failed, retry or release, a delay works as in queen.nack.
 --
--- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
--- completed ends the lease, and the messages that are not settled come again. A final failure moves the group past the
--- failed message, and so also settles those before it. The statuses are:
+-- An acknowledgment settles only its own message. In an ordered partition, every status but completed ends the lease, and
+-- the messages that are not settled come again, also those before a dead letter. The statuses are:
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
@@ -2684,28 +2708,23 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
 --   status          completed (also success, acked, ok or NULL), failed, retry, release or dlq.
---   consumer_group  Name of the consumer group. NULL means the group that holds lease_id or, without lease_id,
---                   __QUEUE_MODE__, the group of consumers that do not name a group.
---   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
---                   received the message since. Without it, the call can complete a message, but cannot report a
---                   failure. In an ordered partition, it then also completes one that the group has not received, unless
---                   an earlier message with this transaction id is settled.
+--   consumer_group  Name of the consumer group. NULL means the group that holds lease_id.
+--   lease_id        The lease under which the message was delivered. It is required. The call is refused if that lease has ended.
 --   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
---                   docs/reference/options.md#failure-classes.
+--                   docs/reference/options.md#failure-classes. It needs a status.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
 -- Result: One row. Completing a settled message returns noop. So if an answer is lost, repeat the call with its lease_id.
 --         success is then false if the lease has ended, because another consumer may have done the work. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
---         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
---           leased message came without the lease id.
---         - `no leased batch`: a failure came without a lease id, and the group has no lease in the partition.
+--         - `invalid or expired lease`: the lease has ended, or another consumer has leased the message.
 --         - `already committed: …`: the failed message is already settled.
 --         - `unresolvable: …`: the lease has no message with this transaction id.
 --         - `consumer not found`: the group has never got a message of this partition.
 --         - `partition not found`: the tenant has no such partition.
--- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
---         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
+-- Errors: QN001 (invalid name); 22023 (no lease_id, unknown status, an error without a status, negative delay, or a
+--         completion behind an unsettled message of an ordered partition); 22008 (the delay is too long for a timestamp);
+--         QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT a.* FROM queen.pop('orders', 'billing') m,
 --          queen.ack(m.partition_id, m.transaction_id, 'completed', 'billing', m.lease_id) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
@@ -2713,11 +2732,11 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
 --        partition, until the transaction ends.
 -- Read-only: no
--- Test: SELECT queen.ack(:id, 'a');
+-- Test: SELECT queen.ack(:id, 'a', lease_id => :id);
 CREATE FUNCTION queen.ack(
     partition_id uuid,
     transaction_id text,
-    status text DEFAULT 'completed',
+    status text DEFAULT NULL,
     consumer_group text DEFAULT NULL,
     lease_id uuid DEFAULT NULL,
     error text DEFAULT NULL,
@@ -2730,7 +2749,7 @@ CREATE FUNCTION queen.ack(
 
 COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
 'Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
-In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
+In an ordered partition, complete the messages of a lease in the order of their offsets.
 With the status failed, retry or release, a delay works as in queen.nack.
 Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
@@ -2740,32 +2759,32 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 
 -- Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay, job, traceback}.
 --
--- The acknowledgments of one partition and lease are applied together. If a message of an ordered partition has failed,
--- the failed message and all later ones are delivered again, even if the call completes some of them. Such a completion
--- settles no earlier message either, so also acknowledge the message before a failed one. See queen.ack.
+-- The acknowledgments of one partition and lease are applied together, in whatever order the array has them. If a message of an
+-- ordered partition has failed, all later ones are delivered again, even if the call completes some of them. See queen.ack.
 --
--- If the call fails all of several leased messages, none of an ordered partition fails for good, unless its status is dlq.
--- Later pops split the batch until the bad message fails alone. A queue that counts for each batch, as Queen MQ does, repeats it whole.
+-- If the call fails all of several leased messages, later pops split the batch until the bad message fails alone. See
+-- docs/reference/options.md#a-batch-that-fails-as-a-whole.
 --
 -- Arguments:
 --   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay, job,
---                    traceback}. The values of status are those of queen.ack. For the last three, see queen.nack; delay
+--                    traceback}. leaseId is required. The values of status are those of queen.ack. For the last three, see queen.nack; delay
 --                    is a number of seconds. A failure may also have a class, such as permanent, and with it a code.
 --                    Its reason is then any text, of which one line of 1,500 bytes is kept. A completion may have jobResult,
 --                    any JSON, as in queen.ack_with_result; or jobResultError, a text that says why it has none.
 --                    A worker with its own retries names them for the dead letter in retryPolicy, an object with retryLimit,
 --                    retryBackoff, retryDelay, retryMaxDelay and retryJitter. It decides nothing, and any other form is ignored.
---   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
---                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
+--   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array.
 -- Result: One row for each acknowledgment, in order, as in queen.ack. A missing or malformed partition id raises no SQL
 --         error, but is refused with `partitionId is required` or `partitionId is not a UUID`.
--- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
+-- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (as in queen.ack); QN011
 --         (damaged segment); QN012 (unknown segment format).
--- Example: SELECT * FROM queen.ack_batch('[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]', 'billing');
+-- Example: SELECT * FROM queen.ack_batch((SELECT json_agg(json_build_object(
+--          'leaseId', lease_id, 'partitionId', partition_id, 'transactionId', transaction_id)) FROM queen.pop('orders', 'billing')));
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 -- Read-only: no
+-- Test: SELECT queen.ack_batch(pg_catalog.json_build_array(pg_catalog.json_build_object('partitionId', :id, 'leaseId', :id)));
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
@@ -2773,7 +2792,8 @@ CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAUL
 
 COMMENT ON FUNCTION queen.ack_batch(json, text) IS
 'Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay, job, traceback}.
-Example: SELECT * FROM queen.ack_batch(''[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]'', ''billing'');';
+Example: SELECT * FROM queen.ack_batch((SELECT json_agg(json_build_object(
+         ''leaseId'', lease_id, ''partitionId'', partition_id, ''transactionId'', transaction_id)) FROM queen.pop(''orders'', ''billing'')));';
 REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 
 -- functions/consume/ack_lease.sql
@@ -2830,7 +2850,7 @@ REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 
 -- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
 -- With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
--- In an ordered partition, first acknowledge the messages before the failed one.
+-- In an ordered partition, first complete the messages before the failed one, or they come again.
 --
 -- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
 -- it in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
@@ -2876,7 +2896,7 @@ CREATE FUNCTION queen.nack(
 COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) IS
 'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
 With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
-In an ordered partition, first acknowledge the messages before the failed one.
+In an ordered partition, first complete the messages before the failed one, or they come again.
 Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) FROM PUBLIC;
 
@@ -2983,9 +3003,8 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- most about 64 MiB, and ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
--- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
--- query, also counting those inside functions. Later pops get newer messages, whose data they cannot see. A message that
--- a join drops is popped all the same.
+-- that was committed with it. With REPEATABLE READ or SERIALIZABLE, a transaction therefore gets no message that is newer
+-- than its first query. A message that a join drops is popped all the same.
 --
 -- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
@@ -3375,12 +3394,16 @@ REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 -- be encrypted, the message is completed all the same, and the reader gets result_error. For many messages, use the key
 -- jobResult of queen.ack_batch.
 --
+-- If a flow keeps the message as a member and stops on a failure, a result that is too long or no JSON makes it a dead letter instead.
+-- That does not apply inside a transaction block, which may commit the job's work.
+--
 -- Arguments:
 --   lease_id        The lease under which the message was delivered.
 --   transaction_id  Transaction id of the message.
 --   result          JSON text. Cast a value of the type json or jsonb with `::text`. NULL means JSON null.
 -- Result: One row, as in queen.ack. If the call is refused, or the message was settled before, it stores nothing.
--- Errors: QN017 (the lease has this transaction id in several partitions); QN011 (damaged segment).
+-- Errors: 22023 (an earlier message of its ordered partition is not settled); QN017 (the lease has this transaction id in
+--         several partitions); QN011 (damaged segment).
 -- Example: SELECT a.success FROM queen.pop('exports') m, queen.ack_with_result(m.lease_id, m.transaction_id, '{"rows": 7}') a;
 -- Tables: Those of ack; queen.job_value (written).
 -- Locks: Those of ack.
@@ -3400,16 +3423,16 @@ REVOKE ALL ON FUNCTION queen.ack_with_result(uuid, text, text) FROM PUBLIC;
 
 -- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
 --
--- Members are cancelled as by queen.cancel, for all groups that the flow waits for. Only a flow that keeps its members knows
--- their replays and older dead letters.
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for, and their dead letters are discarded. A flow that neither stops on a failure
+-- nor keeps its members does not know their replays and older dead letters.
 --
 -- Arguments:
 --   flow_id  As in queen.flow_members.
--- Result: {"cancelled", "left"}. A job counts once for each group. left counts those that go on, and a WARNING names them:
+-- Result: {"cancelled", "left"}. A job counts once for each group, and so does an open dead letter. left counts those that go on, and a WARNING names them:
 --         - ordered: they are in an ordered partition.
 --         - busy: another transaction is changing them. Call again.
---         - dead: they are dead letters, which run if somebody replays them. Discard them.
---         - duplicate: their push was a duplicate, so the job is also somebody else's.
+--         - dead: they are dead letters in a queue with requireDiscardApproval. Request their discard.
+--         - duplicate: their push was a duplicate, or another push has replaced it, so the job is also somebody else's.
 --         - noGroup: no group of the flow reads them yet.
 -- Errors: 22023 (there is no such flow).
 -- Example: SELECT queen.cancel_flow(queen.open_flow('reports', '{}'));
@@ -3431,16 +3454,16 @@ REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
 
 -- functions/outcomes/configure_flow.sql
 
--- Turns on options of a flow that has no members yet. Returns its id.
+-- Sets options of a flow that has no members yet. Returns its id.
 --
 -- Arguments:
 --   flow_id          The id that queen.open_flow returned.
 --   keep_members     Keep the outcome and the result of each member for queen.flow_members, whatever their queues' retention is.
---                    A member that is replayed before the flow ends counts as its replay does.
---   stop_on_failure  Push the last job only if all members are completed. While one is a dead letter, the flow waits for its replay.
---                    If a member cannot be completed any more, the last job is cancelled. This turns keep_members on, too.
+--                    A member that is replayed before the flow ends counts as its replay does. False changes nothing.
+--   stop_on_failure  False pushes the last job however the members have ended, as a report or a cleanup needs. True pushes it only if
+--                    all members are completed, as in a new flow, and also turns keep_members on. NULL changes nothing.
 -- Errors: 22023 (there is no such flow, or it has members or is sealed).
--- Example: SELECT queen.configure_flow(queen.open_flow('reports', '{}'), stop_on_failure => true);
+-- Example: SELECT queen.configure_flow(queen.open_flow('reports', '{}'), stop_on_failure => false);
 -- Tables: queen.flow (written); queen.watched_job (read).
 -- Locks: The flow, until the transaction ends.
 -- Read-only: no
@@ -3448,15 +3471,15 @@ REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
 CREATE FUNCTION queen.configure_flow(
     flow_id uuid,
     keep_members boolean DEFAULT false,
-    stop_on_failure boolean DEFAULT false
+    stop_on_failure boolean DEFAULT NULL
 )
     RETURNS uuid
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_configure_flow';
 
 COMMENT ON FUNCTION queen.configure_flow(uuid, boolean, boolean) IS
-'Turns on options of a flow that has no members yet. Returns its id.
-Example: SELECT queen.configure_flow(queen.open_flow(''reports'', ''{}''), stop_on_failure => true);';
+'Sets options of a flow that has no members yet. Returns its id.
+Example: SELECT queen.configure_flow(queen.open_flow(''reports'', ''{}''), stop_on_failure => false);';
 REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
 
 -- functions/outcomes/flow_members.sql
@@ -3563,7 +3586,9 @@ REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
 
 -- functions/outcomes/open_flow.sql
 
--- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
+-- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them are completed. Returns its id.
+--
+-- While a member is a dead letter, the flow waits for its replay. If a member cannot be completed any more, the last job is cancelled.
 --
 -- The arguments describe the last job. Choose options with queen.configure_flow, add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
 -- message id of the last job, for queen.job_result, queen.wait_job and queen.cancel. That job gets the header
@@ -3580,7 +3605,7 @@ REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
 --                   the worst outcome counts.
 -- Errors: Those of push for the message; 22023 (there is no such parent); QN031 (the parent has finished).
 -- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary", "payload": {}}', name => 'December'));
--- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
+-- Tables: queen.flow, queen.flow_member, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
 -- Test: SELECT queen.open_flow('last', '1');
@@ -3598,7 +3623,7 @@ CREATE FUNCTION queen.open_flow(
     AS 'MODULE_PATHNAME', 'queen_open_flow';
 
 COMMENT ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) IS
-'Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
+'Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them are completed. Returns its id.
 Example: SELECT queen.seal_flow(queen.open_flow(''reports'', ''{"job_type": "summary", "payload": {}}'', name => ''December''));';
 REVOKE ALL ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) FROM PUBLIC;
 
@@ -3620,12 +3645,12 @@ REVOKE ALL ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, tex
 --   headers         As in queen.push.
 --   delay           As in queen.push.
 --   deliver_at      As in queen.push.
---   timer_key       As in queen.push. A member that a later push replaces counts as cancelled.
+--   timer_key       As in queen.push. If a later push replaces the member, the flow waits for that message.
 --   unique_until    As in queen.push.
 -- Result: One row, as in queen.push.
 -- Errors: Those of push; 22023 (there is no such flow); QN031 (it has finished).
 -- Example: SELECT p.status, queen.seal_flow(f) FROM queen.open_flow('reports', '{}') f, queen.push_to_flow(f, 'pages', '{"page": 1}') p;
--- Tables: Those of push; queen.flow (read); queen.watched_job (written).
+-- Tables: Those of push; queen.flow (read); queen.flow_member, queen.watched_job (written).
 -- Locks: Those of push. The flow does not finish before the transaction ends. Others can add members meanwhile.
 -- Read-only: no
 -- Test: SELECT queen.push_to_flow(:flow_id, 'member', '1');
@@ -4104,7 +4129,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
---         segment); QN012 (unknown segment format).
+--         segment); QN012 (unknown segment format); QN010 (job or text must read a payload whose key is missing or invalid).
 -- Example: SELECT queen.list_jobs('{"queue": "emails", "text": "ada@example.com"}');
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
@@ -4470,10 +4495,11 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
 -- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
 --         For a group, message_id and name are NULL, or a message that keeps coming back and its key.
---         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
+--         cause is running, deferred (workers keep putting it off), unread (no such group reads it), blocked (a dead letter blocks its key),
+--         or dead (the member of a flow is a dead letter, and the last job waits for its replay).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
--- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
+-- Tables: Those of depths; queen.flow, queen.flow_member, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
 --         queen.retry_streak (read).
 -- Locks: None.
 -- Read-only: yes
@@ -4785,7 +4811,7 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 --         - ordered: it is in an ordered partition.
 --         - noGroup: none of the queue's groups reads its partition.
 -- Errors: Those of list_jobs; 22023 (no queue, an unknown group, or dry_run or redacted is NULL); 22007 (a time that can be
---         read in two ways).
+--         read in two ways); 42501 (the filter includes scheduled jobs, the queue has some, and a service lacks push).
 -- Example: SELECT queen.cancel_jobs('{"queue": "emails", "job": "send_newsletter"}', reason => 'wrong link');
 -- Tables: Those of cancel.
 -- Locks: The changed jobs and their batches, until the transaction ends. Pops of a partition wait while the call writes there.
@@ -4895,16 +4921,20 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 -- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
 -- are not deleted.
 --
--- The call warns if workers of the group are running, because they handle the stored messages again. For a subscriber, it
--- also warns that queen.process_once remembers the group's name, so a rebuild needs another name.
+-- With delete_metadata, the call fails while the group has running workers or subscribers, because they would create it again,
+-- and repeat the stored messages. It works as soon as they have reported their stop (queen.report_worker), or 30 seconds after
+-- their last report, queen.declare_events or queen.pop_events. Consumers that only call queen.pop do not count.
+--
+-- For a subscriber, the call warns that queen.process_once remembers the group's name, so a rebuild needs another name.
 -- A further warning counts the messages that the group has not handled, unless it has a rebuild.
 --
 -- Arguments:
 --   consumer_group   Name of the consumer group.
 --   queue            Delete cursors and leases only in this queue. NULL means all queues of the tenant.
 --   delete_metadata  Whether to delete the subscription, too.
+--   force            If true, drop the group even while its workers or subscribers run, with a warning.
 -- Result: The number of deleted cursors. A group has one cursor for each partition.
--- Errors: QN001 (invalid name).
+-- Errors: QN001 (invalid name); 55006 (the group has running workers or subscribers).
 -- Example: SELECT queen.drop_consumer_group('billing', 'orders');
 -- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -4913,16 +4943,17 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 CREATE FUNCTION queen.drop_consumer_group(
     consumer_group text,
     queue text DEFAULT NULL,
-    delete_metadata boolean DEFAULT true
+    delete_metadata boolean DEFAULT true,
+    force boolean DEFAULT false
 )
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
 
-COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean) IS
+COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean, boolean) IS
 'Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
 Example: SELECT queen.drop_consumer_group(''billing'', ''orders'');';
-REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean, boolean) FROM PUBLIC;
 
 -- functions/admin/drop_queue.sql
 
@@ -5280,9 +5311,10 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- A seek to the end does not skip the messages that this transaction has pushed, unless queen.flush has stored them. A seek
 -- back stores them first if one creates the queue or the named partition, or has a unique key that was used before.
 --
--- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
--- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once
--- remembers (docs/reference/gaps.md).
+-- A seek to a time fails, and changes nothing, if an existing group would skip a message or go on without a dead letter that
+-- blocks its key. Even a rewind can do that, if an older message waits for its retry. With allow_skip or to_end, a warning
+-- counts them instead. Other warnings count the messages that are deleted, have open dead letters, or are older than
+-- what queen.process_once remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.
@@ -5291,9 +5323,10 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 --   to_timestamp    Continue with the first messages stored at or after this time. A time before the first message
 --                   means the beginning.
 --   partition       Move the group only in this partition. NULL means all partitions.
+--   allow_skip      If true, to_timestamp may skip the unprocessed messages before that time.
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
---         to_timestamp).
+--         to_timestamp, or a time that would skip messages).
 -- Example: SELECT queen.seek('orders', 'billing', to_timestamp => now() - interval '1 day');
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
 --         queen.delivery, queen.ready (written).
@@ -5307,30 +5340,31 @@ CREATE FUNCTION queen.seek(
     consumer_group text,
     to_end boolean DEFAULT NULL,
     to_timestamp timestamptz DEFAULT NULL,
-    partition text DEFAULT NULL
+    partition text DEFAULT NULL,
+    allow_skip boolean DEFAULT false
 )
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_seek';
 
-COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
+COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text, boolean) IS
 'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
 Use it to rewind a group, or to skip a backlog.
 Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
-REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text, boolean) FROM PUBLIC;
 
 -- functions/admin/seek_preview.sql
 
 -- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
 --
--- It sends the same warnings as that call.
+-- It takes no allow_skip, and sends the warnings of a call that has it.
 --
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that
 --         the group has not settled, and would not get any more. A message with a dead letter is settled. With conflation, at
 --         most one message of a partition comes again.
--- Errors: The same as in queen.seek.
+-- Errors: The same as in queen.seek with allow_skip.
 -- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.substitute,
 --         queen.dead_letter_record (read).
@@ -6179,24 +6213,27 @@ REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, tim
 --   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
 --   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}, or
 --                   {"partition": "shop-4"} for one key.
+--   if_overtaken    What to do if a replay would come after newer messages of its key, and so could overwrite newer data.
+--                   refuse: fail. skip: leave those dead letters pending. replay: replay them, too.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
---         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+--         overtaken counts the dead letters that if_overtaken has skipped or replayed.
 --         It can also have "warnings", as in that function.
--- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
+-- Errors: 22023 (invalid filter); QN028 (a dead letter is overtaken); those of queen.dlq_move_v1. After an error, nothing is moved.
 -- Example: SELECT queen.dlq_move_all('orders');
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no
 -- Test: SELECT queen.dlq_move_all('orders', 'nobody');
-CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
+CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL,
+                                   if_overtaken text DEFAULT 'refuse')
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_dlq_move_all';
 
-COMMENT ON FUNCTION queen.dlq_move_all(text, text, jsonb) IS
+COMMENT ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) IS
 'Replays all pending dead letters of a queue, and keeps their order within each key.
 Example: SELECT queen.dlq_move_all(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_move_v1.sql
 
@@ -6362,8 +6399,7 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 --
 -- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
 -- consumer that passes the original's id to queen.process_once skips it if it has processed the original. The dead
--- letter gets the status replayed, and the audit log the hashes of both payloads. Like queen.dlq_move_v1, the call warns
--- if the repair comes after newer messages of its key.
+-- letter gets the status replayed, and the audit log the hashes of both payloads.
 --
 -- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
 -- queen.dlq_send_repair, or pass the same payload, byte for byte, and the same destination. The repair completes the plan.
@@ -6374,10 +6410,13 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 --   reason        Why the payload was changed. Must not be blank.
 --   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
--- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
--- Errors: QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
---         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer);
---         QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
+--   if_overtaken  What to do if the repair would come after newer messages of its key: refuse, or replay. If the repair
+--                 completes an approved plan, the plan's value applies.
+-- Result: The same as in queen.dlq_move_v1, with the key partitionId and without warning. The value of result is repaired.
+-- Errors: QN028 (the dead letter is overtaken);
+--         QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
+--         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
+--         or the failed group's subscribers ignore the event's type); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
 -- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
@@ -6390,16 +6429,17 @@ CREATE FUNCTION queen.dlq_repair(
     payload json,
     reason text,
     to_queue text DEFAULT NULL,
-    to_partition text DEFAULT NULL
+    to_partition text DEFAULT NULL,
+    if_overtaken text DEFAULT 'refuse'
 )
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_repair';
 
-COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) IS
+COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text, text) IS
 'Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
 Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'', max_rows => 1);';
-REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_request_discard.sql
 
@@ -6656,8 +6696,8 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 -- that got it after the planning, another person must first call queen.dlq_approve.
 -- - Its list of dead letters never changes. If a replayed message fails again, the new dead letter is not in the plan,
 --   so no message is replayed in a loop.
--- - An approval holds until expires_at, and only while dead letters, destination, replayTo, rate, canary, reason and expiry are
---   unchanged.
+-- - An approval holds until expires_at, and only while dead letters, destination, replayTo, if_overtaken, rate, canary, reason
+--   and expiry are unchanged.
 -- - Each message is replayed once, even across a crash, because it is pushed and counted in one transaction. Its dead
 --   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
 -- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
@@ -6667,8 +6707,8 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   number of replays.
 -- - The dead letters of an ordered partition keep their order, also one that has failed again after a replay.
 --
--- A dead letter is overtaken if its group has handled a newer message of the same ordered partition. Its replay breaks
--- the order.
+-- A dead letter is overtaken if its replay would come after a newer message of its ordered key. One that becomes overtaken
+-- after the planning stays pending, and the plan counts it as refused, unless if_overtaken is replay.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -6680,7 +6720,7 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 As in a push, partition can be an integer.
---                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
+--                 {"overtaken": "no"} selects those that no newer message has overtaken, also among messages without a key.
 --                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
@@ -6696,9 +6736,11 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 queen.dlq_send_repair sends it; queen.dlq_run refuses such a plan. The plan keeps it until it ends,
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
+--   if_overtaken  What to do with overtaken dead letters. refuse: fail, unless this is a dry run. skip: leave them out of
+--                 the plan, which is not allowed for a repair. replay: replay them, too.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
 --         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups",
---         "blockedKeys", "waitingEvents", "warnings", "sample"}.
+--         "blockedKeys", "waitingEvents", "warnings", "sample", "overtaken"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
@@ -6716,11 +6758,11 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --           They also say what a group will repeat or lack (docs/reference/gaps.md).
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
---         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
---           later messages in `later`. Only the first 10000 dead letters are checked.
+--         - overtaken: {"count", "checked", "sample"}. The sample has up to 5, with the number of newer messages in `later`.
+--           If the result changes nothing, as in a dry run without skip, only the first 10000 dead letters are checked.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
---         contains "[REDACTED]"); QN003 (repair is too large);
---         QN010 (the filter must read an encrypted payload, and the keys are invalid).
+--         contains "[REDACTED]", or has a type that the failed group ignores); QN003 (repair is too large);
+--         QN028 (a dead letter is overtaken); QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
@@ -6740,7 +6782,8 @@ CREATE FUNCTION queen.dlq_plan(
     expires_in interval DEFAULT '24 hours',
     max_records int DEFAULT 100000,
     dry_run boolean DEFAULT false,
-    repair json DEFAULT NULL
+    repair json DEFAULT NULL,
+    if_overtaken text DEFAULT 'refuse'
 )
     RETURNS jsonb
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -6748,14 +6791,14 @@ CREATE FUNCTION queen.dlq_plan(
     AS $$
 BEGIN
     RETURN queen.dlq_plan_for(NULL, reason, remediation, ids, filter, to_queue, to_partition, rate, canary,
-                              auto_widen, expires_in, max_records, dry_run, repair);
+                              auto_widen, expires_in, max_records, dry_run, repair, if_overtaken);
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) IS
+COMMENT ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) IS
 'Plans a replay of dead letters: selects them, their destination and the rate. dlq_run starts the replay.
 Example: SELECT queen.dlq_plan(''warehouse was down'', ''change 4711'', filter => ''{"queue": "orders", "class": "transient"}'', dry_run => true);';
-REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) FROM PUBLIC;
 
 -- functions/replay/dlq_plan_for.sql
 
@@ -6776,6 +6819,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, num
 --   max_records   The same as in queen.dlq_plan.
 --   dry_run       The same as in queen.dlq_plan.
 --   repair        The same as in queen.dlq_plan.
+--   if_overtaken  The same as in queen.dlq_plan.
 -- Result: As in queen.dlq_plan.
 -- Errors: Those of queen.dlq_plan; 22023 (group with another queue as the destination).
 -- Example: SELECT queen.dlq_plan_for('group', 'warehouse was down', 'change 4711', filter => '{"queue": "orders"}', dry_run => true);
@@ -6797,7 +6841,8 @@ CREATE FUNCTION queen.dlq_plan_for(
     expires_in interval DEFAULT '24 hours',
     max_records int DEFAULT 100000,
     dry_run boolean DEFAULT false,
-    repair json DEFAULT NULL
+    repair json DEFAULT NULL,
+    if_overtaken text DEFAULT 'refuse'
 )
     RETURNS jsonb
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER
@@ -6814,6 +6859,8 @@ DECLARE
     queues  jsonb;
     held    bigint;
     late    jsonb;
+    checked int;
+    overtaken_ids uuid[];
     audience jsonb;
     blocks  jsonb;
     warning text;
@@ -6842,6 +6889,12 @@ BEGIN
     IF replay_to NOT IN ('all', 'group') THEN
         RAISE EXCEPTION 'replay_to must be all or group' USING ERRCODE = '22023';
     END IF;
+    plan.if_overtaken := lower(btrim(coalesce(dlq_plan_for.if_overtaken, 'refuse')));
+    IF plan.if_overtaken NOT IN ('refuse', 'replay') AND repair IS NOT NULL THEN
+        RAISE EXCEPTION 'if_overtaken must be refuse or replay for a repair' USING ERRCODE = '22023';
+    ELSIF plan.if_overtaken NOT IN ('refuse', 'skip', 'replay') THEN
+        RAISE EXCEPTION 'if_overtaken must be refuse, skip or replay' USING ERRCODE = '22023';
+    END IF;
     FOREACH bad IN ARRAY ARRAY[dlq_plan_for.to_queue, dlq_plan_for.to_partition] LOOP
         IF btrim(bad) = '' OR length(bad) > 255 OR bad ~ '[[:cntrl:]]' THEN
             RAISE EXCEPTION 'the destination has a name that is not allowed' USING ERRCODE = 'QN001';
@@ -6857,6 +6910,31 @@ BEGIN
     chosen := coalesce(chosen, '{}');
 
     plan.to_queue := queen.replay_destination(dlq_plan_for.to_queue);
+    checked := CASE WHEN plan.if_overtaken = 'replay' OR plan.if_overtaken = 'refuse' AND dry_run
+                    THEN least(cardinality(chosen), 10000) ELSE cardinality(chosen) END;
+    SELECT array_agg(o.id), jsonb_build_object(
+               'count', count(*), 'checked', checked,
+               'sample', coalesce(jsonb_agg(jsonb_build_object(
+                   'dlqId', r.id, 'transactionId', r.transaction_id, 'queue', r.queue, 'partition', r.partition,
+                   'consumerGroup', r.consumer_group, 'later', o.later) ORDER BY o.place) FILTER (WHERE r.id IS NOT NULL), '[]'))
+      INTO overtaken_ids, late
+      FROM (SELECT w.*, row_number() OVER (ORDER BY w.later DESC, w.id) AS place
+              FROM queen.dlq_overtaken(chosen[1:checked], false, plan.to_queue, dlq_plan_for.to_partition) w) o
+      LEFT JOIN LATERAL (SELECT * FROM queen.dead_letter_record d WHERE d.id = o.id AND o.place <= 5 OFFSET 0) r ON true;
+    IF overtaken_ids IS NOT NULL AND plan.if_overtaken = 'skip' THEN
+        -- Grouping stays quick whatever the planner estimates, whereas a join could compare each pair of ids.
+        SELECT coalesce(array_agg(k.id ORDER BY k.n), '{}'), array_agg(k.consumer_group ORDER BY k.n) INTO chosen, groups
+          FROM (SELECT u.id, min(u.n) AS n, min(u.consumer_group) AS consumer_group
+                  FROM (SELECT * FROM ROWS FROM (unnest(chosen), unnest(groups)) WITH ORDINALITY c(id, consumer_group, n)
+                        UNION ALL
+                        SELECT unnest(overtaken_ids), NULL, NULL) u
+                 GROUP BY u.id HAVING count(*) = 1) k;
+    ELSIF overtaken_ids IS NOT NULL AND plan.if_overtaken = 'refuse' AND dry_run IS NOT TRUE THEN
+        RAISE EXCEPTION '% dead letter(s) are overtaken: a replay would come after newer messages of the same key', late -> 'count'
+              USING ERRCODE = 'QN028', HINT = CASE WHEN repair IS NULL
+                    THEN 'Pass if_overtaken => ''skip'' to leave them pending, or if_overtaken => ''replay'' if they may overwrite newer data.'
+                    ELSE 'If it may overwrite newer data, pass if_overtaken => ''replay''. Otherwise discard the dead letter.' END;
+    END IF;
     WITH source AS MATERIALIZED (
         SELECT r.queue, r.consumer_group, count(*) AS n
           FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY 1, 2)
@@ -6900,17 +6978,6 @@ BEGIN
               FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
              WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
                AND p.expires_at > clock_timestamp()) shared;
-
-    IF dry_run THEN
-        SELECT jsonb_build_object('overtaken', jsonb_build_object(
-                   'count', count(*), 'checked', least(cardinality(chosen), 10000),
-                   'sample', coalesce(jsonb_agg(jsonb_build_object(
-                       'dlqId', r.id, 'transactionId', r.transaction_id, 'queue', r.queue, 'partition', r.partition,
-                       'consumerGroup', r.consumer_group, 'later', o.later) ORDER BY o.place) FILTER (WHERE r.id IS NOT NULL), '[]')))
-          INTO late
-          FROM (SELECT w.*, row_number() OVER (ORDER BY w.later DESC, w.id) AS place FROM queen.dlq_overtaken(chosen[1:10000]) w) o
-          LEFT JOIN queen.dead_letter_record r ON r.id = o.id AND o.place <= 5;
-    END IF;
 
     plan.plan_id := gen_random_uuid();
     plan.tenant := me;
@@ -6962,21 +7029,23 @@ BEGIN
             'reason', plan.reason, 'remediation', plan.remediation, 'selection', plan.selection, 'planned', plan.planned,
             'toQueue', plan.to_queue, 'toPartition', plan.to_partition, 'rate', plan.rate, 'canary', plan.canary,
             'autoWiden', plan.auto_widen, 'expiresAt', plan.expires_at, 'needsApproval', plan.needs_approval,
-            'digest', plan.digest, 'repairHash', plan.repair_hash, 'heldElsewhere', held, 'replayTo', audience -> 'replayTo'));
+            'digest', plan.digest, 'repairHash', plan.repair_hash, 'heldElsewhere', held, 'replayTo', audience -> 'replayTo',
+            'ifOvertaken', plan.if_overtaken));
     END IF;
     RETURN jsonb_build_object(
         'planId', CASE WHEN NOT coalesce(dry_run, false) THEN plan.plan_id END, 'planned', plan.planned,
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || blocks || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample,
+        'overtaken', late) || audience || blocks;
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) IS
+COMMENT ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) IS
 'Plans a replay as dlq_plan does, and chooses who gets it, whatever the queue option replayTo says.
 Example: SELECT queen.dlq_plan_for(''group'', ''warehouse was down'', ''change 4711'', filter => ''{"queue": "orders"}'', dry_run => true);';
-REVOKE ALL ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) FROM PUBLIC;
 
 -- functions/replay/dlq_plan_records.sql
 
@@ -7112,9 +7181,10 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
 --         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
---         "otherGroups", "replayTo", "failedGroups", "canaryRetries"}.
+--         "otherGroups", "replayTo", "failedGroups", "canaryRetries", "ifOvertaken"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
+--         - refused: the dead letter stays pending, for example because it was overtaken after the planning.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
 --           replay.
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
@@ -7174,7 +7244,7 @@ BEGIN
         'needsApproval', p.needs_approval, 'reason', p.reason, 'remediation', p.remediation, 'selection', p.selection)
         || jsonb_build_object(
         'toQueue', p.to_queue, 'toPartition', p.to_partition, 'maxRecords', p.max_records, 'digest', p.digest,
-        'repairHash', p.repair_hash,
+        'repairHash', p.repair_hash, 'ifOvertaken', coalesce(p.if_overtaken, 'replay'),
         'plannedBy', p.planned_by, 'plannedAt', p.planned_at, 'approvedBy', p.approved_by, 'approvedAt', p.approved_at,
         'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
@@ -7251,7 +7321,8 @@ REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 -- Result: The same as in queen.dlq_repair.
 -- Errors: QN020 (no such plan); QN021 (the plan has ended, is not for a repair, or has kept only the hash: use
 --         queen.dlq_repair then); QN022 (it needs an approval); QN023 (it has expired); QN024 (it was changed); QN027 (its
---         dead letter is deleted, replayed or discarded); QN009, QN010 (a key is missing or invalid).
+--         dead letter is deleted, replayed or discarded); QN028 (it is overtaken, and the plan does not allow that);
+--         QN009, QN010 (a key is missing or invalid).
 -- Example: SELECT queen.dlq_send_repair(plan_id) FROM queen.replay_plans WHERE state = 'approved';
 -- Tables: Those of queen.dlq_repair.
 -- Locks: The plan, then the locks of queen.dlq_move_v1.
@@ -7481,7 +7552,8 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
 -- - no_autovacuum: autovacuum or track_counts is off.
--- - citus_not_atomic: this is a Citus coordinator with queues, and it lacks the table two_phase of docs/guides/citus.md.
+-- - citus_not_atomic: this is a Citus coordinator without the table queen_citus.two_phase of docs/guides/citus.md, so queen refuses
+--   to commit together with another node.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
 --   and only if the function or the trigger's arguments name the queue.
 -- - backup_fails: a role can read the tables of an earlier release, but not the newer ones, as after the restore of an older dump.
@@ -7597,18 +7669,20 @@ BEGIN
          CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
          ORDER BY f.place, f.name;
 
-        -- Citus commits a write to a single node first, without two-phase commit, unless one of its local tables takes part.
+        -- src/pg/calls/citus.rs has the same condition for the table, and the same statement.
         IF to_regclass('pg_catalog.pg_dist_placement') IS NOT NULL THEN
             RETURN QUERY
             SELECT 'citus_not_atomic', db,
-                   'A crash can store a distributed row without its job, or let once repeat a change. Keep the queues on the nodes. Or '
-                   'run the statement, and DELETE FROM two_phase in each transaction that pushes, and in each handler of once.',
-                   'CREATE TABLE two_phase (); SELECT citus_add_local_table_to_metadata(''two_phase'');', false
+                   'queen refuses to commit a push, an acknowledgment or once together with a write to another node of Citus. '
+                   'For that, it needs an empty table that belongs to a superuser.',
+                   'DROP SCHEMA IF EXISTS queen_citus CASCADE; CREATE SCHEMA queen_citus; CREATE TABLE queen_citus.two_phase (); '
+                   'SELECT citus_add_local_table_to_metadata(''queen_citus.two_phase'');', false
              WHERE (SELECT l.groupid = 0 FROM pg_catalog.pg_dist_local_group l)
                AND EXISTS (SELECT FROM pg_catalog.pg_dist_placement p WHERE p.groupid <> 0)
-               AND EXISTS (SELECT FROM queen.queue)
                AND NOT EXISTS (SELECT FROM pg_catalog.pg_dist_partition d JOIN pg_class c ON c.oid = d.logicalrelid
-                                WHERE c.relname = 'two_phase');
+                                 JOIN pg_namespace n ON n.oid = c.relnamespace
+                                WHERE n.nspname = 'queen_citus' AND c.relname = 'two_phase'
+                                  AND (SELECT bool_and(r.rolsuper) FROM pg_roles r WHERE r.oid IN (n.nspowner, c.relowner)));
         END IF;
 
         -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
@@ -8280,10 +8354,10 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
 --                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
 --                     The first subscriber of an existing group gets a note if the group stands elsewhere.
---                   - refuseGap (false): such a rebuild fails instead, and creates no group.
+--                   - refuseGap (false): the call fails instead of giving one of these three notes. The libraries set it.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.
--- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused rebuild).
+-- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused group).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
@@ -8306,17 +8380,16 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
--- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
---   chosen with queen.configure. Under a chosen parallel, the worker keeps the order.
--- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
+-- - The first worker turns deadlines on. Unless that one is ordered, each worker sets parallel to all for its own group, so
+--   other groups keep their order. No default overwrites what somebody has chosen with queen.configure.
+-- - An ordered worker gives its group an order of its own, unless that has read in parallel before.
 -- - Every worker raises maxDeliveries to seven more than its attempts. A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
 --   option of it. The worker's group gets maxDeliveries and deadlines for itself.
 -- - A worker neither starts nor shortens retention if the queue has another group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
--- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
---   job is older than an hour.
+-- - A new group gets all stored jobs, unless start says otherwise.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created.
@@ -8329,11 +8402,14 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 --                     and no other group.
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
 --                     from queen.configure wins.
+--                   - start: oldest or now, for a group that this call creates. now skips all stored jobs.
+--                   - refuseGap (false): without start, the call fails if the group is new, and another group has run a stored
+--                     job. The libraries set it. Otherwise a note counts those jobs.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
---         the call has changed a queue that existed, or the group is new. mode is one of:
+--         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.
 --         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
--- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
+-- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range, or a refused group); QN007 (unknown setting).
 -- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
 -- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
@@ -8487,9 +8563,9 @@ REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
 --   settings        The same as in queen.declare_jobs.
 -- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds"}. mode is as in queen.declare_jobs. isDeclared says whether that call
 --         would change nothing. The others are the queue's options.
--- Errors: Those of declare_jobs.
+-- Errors: Those of declare_jobs; QN006 also if start is now, the group is new, and the queue has jobs.
 -- Example: SELECT queen.job_setup('emails');
--- Tables: queen.queue, queen.subscription, queen.first_wait (read).
+-- Tables: queen.queue, queen.subscription, queen.first_wait, and for a new group the positions of the others (read).
 -- Locks: None.
 -- Read-only: yes
 -- Inherits: pop, pop_each since 0.4.0
@@ -8650,7 +8726,7 @@ REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
 --   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
 --                   transactions need that.
 --   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
---                   queen.drop_queue, the call sets it up first.
+--                   queen.drop_queue, the call sets it up first. It ignores start, and refuses no group.
 -- Result: The messages. The column payload is NULL; payload_text has the payload.
 -- Errors: Those of pop and declare_jobs.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
@@ -10752,28 +10828,32 @@ REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath
 
 -- functions/internal/dlq_overtaken.sql
 
--- Part of other functions: returns dead letters whose group has already handled newer messages of the same partition.
+-- Part of other functions: returns the dead letters whose replays would come after newer messages of their key.
 --
 -- docs/reference/dead-letters.md says which messages count. Dead letters of parallel partitions, and those that block
 -- their key, are never overtaken.
 --
 -- Arguments:
---   ids  Ids of dead letters.
+--   ids                Ids of dead letters.
+--   in_all_partitions  If true, also check messages without a key, and groups that have turned blocking off.
+--   to_queue           Destination of the replays. In another queue, they are new messages.
+--   to_partition       The same for the partition.
 -- Result: The id of each overtaken dead letter, and the number of newer messages. The partitions share a budget of 10,000
---         handled messages, beyond which that number is an upper bound.
+--         messages, beyond which that number is an upper bound.
 -- Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;
 -- Tables: queen.dead_letter_record, queen.cursor, queen.segment, queen.outcome, queen.ignored_event, and those of
 --         first_place (read).
 -- Locks: None.
-CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
+CREATE FUNCTION queen.dlq_overtaken(ids uuid[], in_all_partitions boolean DEFAULT false, to_queue text DEFAULT NULL,
+                                    to_partition text DEFAULT NULL)
     RETURNS TABLE (id uuid, later bigint)
-    LANGUAGE c STABLE STRICT PARALLEL UNSAFE COST 1000 ROWS 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_dlq_overtaken';
 
-COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
-'Part of other functions: returns dead letters whose group has already handled newer messages of the same partition.
+COMMENT ON FUNCTION queen.dlq_overtaken(uuid[], boolean, text, text) IS
+'Part of other functions: returns the dead letters whose replays would come after newer messages of their key.
 Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
-REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[], boolean, text, text) FROM PUBLIC;
 
 -- functions/internal/dlq_payload.sql
 
@@ -10946,7 +11026,7 @@ BEGIN
                bool_or(s.may_be_replay AND f.first_offset IS NULL) OVER (PARTITION BY s.partition_id) AS lacks_offsets
           FROM (SELECT m.* FROM matching m
                  WHERE filter ->> 'overtaken' IS NULL
-                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching), true) o)
                  LIMIT max_records) s
           LEFT JOIN LATERAL (SELECT * FROM queen.first_place(s.partition_id, s.consumer_group, s.message_id, s.at_offset)
                               WHERE s.may_be_replay OFFSET 0) f ON true),
@@ -11466,12 +11546,15 @@ BEGIN
                      || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                      WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
                                      WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
+                                     WHEN 'dead' THEN 'Its last job waits for a member that is a dead letter in queue ' || s.queue
+                                          || '. Replay or repair that dead letter. Discarding it cancels the last job.'
                                      ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
                                           || ' its jobs in queue ' || s.queue || '.' END END)
        FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g)) s
       CROSS JOIN LATERAL (
             SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))
                                WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
+                                              + (SELECT f.dead + f.expired FROM queen.flow f WHERE f.flow_id = s.flow_id) * (s.cause = 'dead')::int
                                ELSE 1 END OFFSET 0) n(open)
       ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
      UNION ALL
@@ -12672,7 +12755,7 @@ CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
             $1.plan_id, $1.tenant, $1.reason, $1.remediation, $1.selection, $1.to_queue, $1.to_partition, $1.rate,
             $1.canary, $1.auto_widen, $1.max_records, $1.expires_at, $1.planned_by, $1.needs_approval,
             $1.repair_hash),
-            array_to_string($2, ','), queen.replay_group_queues($1.sources)), 'UTF8')), 'hex')
+            array_to_string($2, ','), queen.replay_group_queues($1.sources), $1.if_overtaken), 'UTF8')), 'hex')
 $$;
 
 COMMENT ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) IS
@@ -12730,6 +12813,7 @@ CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_reco
 --   group_queues  The queues in which only the group that has failed gets a replay.
 --   repair        The corrected payload, or NULL.
 -- Result: A list of warnings.
+-- Errors: QN002 (the failed group ignores the type of the repair).
 -- Example: SELECT queen.replay_gaps('{}', NULL, NULL, NULL, NULL);
 -- Tables: queen.dead_letter_record, queen.subscription, queen.cursor, queen.trimmed, queen.event_type (read).
 -- Locks: None.
@@ -14308,8 +14392,8 @@ COMMENT ON COLUMN queen.flows.state IS 'open, sealed, finished (the last job is 
 COMMENT ON COLUMN queen.flows.total IS 'Number of members.';
 COMMENT ON COLUMN queen.flows.unfinished IS 'Members that have not ended, or are not counted yet.';
 COMMENT ON COLUMN queen.flows.completed IS 'Members that a consumer has completed.';
-COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. Only with keeps_members does a replay change that.';
-COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, replaced by their timer_key, or dropped with their queue.';
+COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. With stops_on_failure or keeps_members, a replay changes that.';
+COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, or dropped with their queue.';
 COMMENT ON COLUMN queen.flows.skipped IS 'Members that their group was moved past, or began behind.';
 COMMENT ON COLUMN queen.flows.expired IS 'Members whose deadline has passed, or that retention has deleted first.';
 COMMENT ON COLUMN queen.flows.settled IS 'Members that have ended in a way that queen does not know.';
@@ -14318,7 +14402,7 @@ COMMENT ON COLUMN queen.flows.sealed_at IS 'When it was sealed or cancelled.';
 COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted after that.';
 COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
 COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
-COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.stops_on_failure IS 'Whether the last job runs only if all members are completed. configure_flow can turn that off.';
 COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 
 -- views/workers.sql
@@ -14501,7 +14585,7 @@ GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin, queen_service;
-GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean, boolean) TO queen_admin, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.erase(text, text, text, boolean, boolean) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
@@ -14512,7 +14596,7 @@ GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, quee
 GRANT EXECUTE ON FUNCTION queen.revoke(text, text, text, text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.run_now(text, uuid, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text, boolean) TO queen_admin, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
@@ -14527,20 +14611,20 @@ GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolea
 GRANT EXECUTE ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) TO queen_viewer, queen_sidecar, queen_service;
-GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_reject_discard(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_request_discard(uuid[], text, text, jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_stats(text, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_approve(uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_cancel_plan(uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan_for(text, text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_repair(uuid, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;

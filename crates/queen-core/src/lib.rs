@@ -38,6 +38,7 @@ pub mod secrets;
 pub mod seen_transactions;
 pub mod segment;
 pub mod similar_names;
+pub mod slips;
 pub mod tail_position;
 pub mod types;
 pub mod version;

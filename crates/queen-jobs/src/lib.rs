@@ -32,6 +32,7 @@ mod worker;
 #[cfg(feature = "opentelemetry")]
 pub use crate::opentelemetry::link_delayed_jobs;
 pub use backend::Database;
+pub use backend::StartAt;
 pub use backend::driver::Connection;
 pub use context::{BatchEvent, Context};
 #[cfg(feature = "tokio-postgres")]
@@ -51,7 +52,7 @@ pub use producer::flow::{
 pub use producer::result::{JobResult, JobState, KeepResult, ResultOf, ResultState, job_state};
 pub use push_statement::PushStatement;
 pub use retry::Retry;
-pub use subscriber::{EventTypes, StartAt, Subscriber};
+pub use subscriber::{EventTypes, Subscriber};
 pub use testing::memory::{AttemptLog, MemoryBackend};
 #[cfg(feature = "tokio-postgres")]
 pub use tokio_postgres::Client;

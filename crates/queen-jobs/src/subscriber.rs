@@ -1,5 +1,6 @@
 //! A service that reacts to the events of a queue. The broker selects them, and a [`Worker`] runs the handlers.
 
+use crate::backend::StartAt;
 use crate::handler::Handler;
 use crate::retry::Retry;
 use crate::values::envelope::Envelope;
@@ -30,25 +31,6 @@ impl EventTypes for Vec<&'static str> {
 impl<const N: usize> EventTypes for [&'static str; N] {
     fn names(self) -> Vec<&'static str> {
         self.into()
-    }
-}
-
-/// Where the new consumer group of a [subscriber](Subscriber::start) or a [worker](Worker::start) starts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum StartAt {
-    /// With the oldest stored event or job.
-    Oldest,
-    /// With the events or jobs that come after its first start.
-    Now,
-}
-
-impl StartAt {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Oldest => "oldest",
-            Self::Now => "now",
-        }
     }
 }
 

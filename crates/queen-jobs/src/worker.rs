@@ -22,6 +22,7 @@ mod statements;
 mod suspects;
 pub(crate) mod unknown_jobs;
 
+use crate::backend::StartAt;
 use crate::backend::settlement::MAX_PAUSE;
 use crate::backend::{DEFAULT_LEASE, Database, Rate, call_timeout};
 use crate::common::log::Warned;
@@ -33,7 +34,6 @@ use crate::hooks;
 use crate::job::Job;
 use crate::producer::result::KeepResult;
 use crate::retry::Retry;
-use crate::subscriber::StartAt;
 use crate::values::decode::decode_job;
 use crate::values::envelope::Envelope;
 use crate::values::outcomes::Attempt;

@@ -1,5 +1,5 @@
 //! Applies [the rule for unread input](crate::http::unread_input) to the query parameters of every route, and to the
-//! body of a route that deletes, discards or seeks. Also refuses [slips](queen_core::input::slips). What it does not refuse, it names in a header.
+//! body of a route that deletes, discards or seeks. Also refuses [slips](queen_core::slips). What it does not refuse, it names in a header.
 
 use super::known_input::{self, KnownInput};
 use crate::error::Problem;
@@ -11,9 +11,9 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use queen_core::input::slips::{Misplaced, Slip};
 use queen_core::names;
 use queen_core::request::PUSH_OPTIONS;
+use queen_core::slips::{Misplaced, Slip};
 use std::borrow::Cow;
 use std::collections::HashMap;
 

@@ -2,6 +2,5 @@
 
 pub mod cancel;
 pub mod counting;
-pub mod lost_results;
 pub mod members;
 mod parking;

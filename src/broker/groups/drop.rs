@@ -1,7 +1,7 @@
 //! Drops consumer groups.
 
 use crate::broker::groups::gaps::{self, moves};
-use crate::broker::groups::seek::Target;
+use crate::broker::groups::target::Target;
 use crate::broker::groups::{start, subscribers};
 use crate::broker::outcomes::watch;
 use crate::broker::position;

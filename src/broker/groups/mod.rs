@@ -15,3 +15,4 @@ pub mod seek;
 pub mod start;
 pub mod subscribe;
 pub mod subscribers;
+pub mod target;

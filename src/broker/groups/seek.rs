@@ -2,6 +2,7 @@
 
 use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::subscribe;
+use crate::broker::groups::target::{Target, after_hole, committed_after, visit_affected};
 use crate::broker::outcomes::{kept, watch};
 use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::parallel::exclude_pops;
@@ -22,17 +23,11 @@ use crate::tables::groups::subscription::{self, NewSubscription, Start, Subscrip
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::queues::queue::{self, Queue};
-use crate::tables::storage::overlap::{self, Gap};
+use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::types::{Offset, PartitionNo, TenantId, Timestamp};
 use std::cell::Cell;
-
-#[derive(Clone, Copy)]
-pub enum Target {
-    End,
-    Time(Timestamp),
-}
 
 /// Whether a seek to a time may take unprocessed messages from an existing group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -147,11 +142,6 @@ pub fn move_to(
     has_passed.get()
 }
 
-/// Returns `offset`, or that of the next message if a failed append has left it unused.
-pub(super) fn after_hole(tables: &Tables, pid: PartitionNo, offset: Offset) -> Offset {
-    if let Gap::Hole(next) = overlap::gap_at(tables, pid, offset) { next } else { offset }
-}
-
 /// Records how the unsettled messages in `first..=upto` end, and forgets how later ones have ended. Returns the
 /// recorded ranges.
 fn note_outcomes(
@@ -219,18 +209,6 @@ fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: Part
     }
 }
 
-/// Adds the idle partitions in which the group may not stand at the target. In all others, both are at the end.
-pub(super) fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscription>, target: Target) {
-    match group {
-        Some(group) if group.registered => survey.also_visit_unsettled(group),
-        Some(_) => survey.also_visit_after(PartitionNo::NONE),
-        None => {}
-    }
-    if let Target::Time(time) = target {
-        survey.also_visit_written_since(time);
-    }
-}
-
 /// Returns, sorted, the partitions in which a seek changes something, and the number of the others.
 fn partitions_to_move(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> (Vec<PartitionNo>, i64) {
     let mut survey = Survey::with_uncommitted(tables, queue.qid);
@@ -259,14 +237,6 @@ fn keep_committed(
         partitions.map(|partition| partition.pid).partition(|&pid| partition::by_pid(tables, pid).is_some());
     open.into_iter().for_each(|pid| delivery_hints::add(tables, group, pid, clock::now()));
     committed
-}
-
-/// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
-pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target, stored: &StoredRange) -> Offset {
-    match target {
-        Target::End => overlap::settled_tail(tables, pid).offset,
-        Target::Time(time) => overlap::offset_before(tables, pid, time).max(stored.first - 1),
-    }
 }
 
 /// Calls [`set_start`] for the group in every queue of the tenant. Returns the number of queues to which the group is

@@ -3,7 +3,8 @@
 use crate::broker::dead_letters::delete::deletable_with;
 use crate::broker::dead_letters::file::COPY_PREFIX;
 use crate::broker::groups::gaps::{self, moves};
-use crate::broker::groups::seek::{self, Target};
+use crate::broker::groups::seek;
+use crate::broker::groups::target::Target;
 use crate::broker::housekeeping::{losses, retention};
 use crate::broker::position;
 use crate::broker::position::Consumer;

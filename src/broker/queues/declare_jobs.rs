@@ -3,8 +3,9 @@
 use super::{configure, service_rights};
 use crate::broker::groups::gaps::new_group;
 use crate::broker::groups::options as group_options;
-use crate::broker::groups::seek::{self, Skips, Target};
+use crate::broker::groups::seek::{self, Skips};
 use crate::broker::groups::subscribe;
+use crate::broker::groups::target::Target;
 use crate::broker::position::parallel::least_option;
 use crate::broker::rights::caller;
 use crate::error::Result;
@@ -14,8 +15,7 @@ use crate::tables::groups::subscription::{QUEUE_MODE, Start, Subscription};
 use crate::tables::groups::{first_wait, subscription};
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::defaults::Preset;
-use queen_core::events::StartAt;
-use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
+use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup, StartAt};
 use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
 use queen_core::types::TenantId;
 

@@ -1,8 +1,7 @@
 //! Finds the partition and the group of acknowledgments, and passes them to the engine of the group's position.
 
 pub use super::failure::{Ack, Call, refused};
-use super::{ordered, ordered_offsets, parallel, passing};
-use crate::broker::flows::lost_results;
+use super::{lost_results, ordered, ordered_offsets, parallel, passing};
 use crate::broker::groups::activity;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
@@ -47,7 +46,7 @@ pub fn apply(
     call: Call,
 ) -> Result<Vec<AckResult>> {
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
-    let failed = lost_results::as_failures(consumer, lease, acks)?;
+    let failed = lost_results::as_failures(consumer, lease, acks, find_leased)?;
     let acks = failed.as_deref().unwrap_or(acks);
     let mut results = match position {
         Position::Unread => vec![refused(NO_CONSUMER); acks.len()],

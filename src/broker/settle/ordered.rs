@@ -115,7 +115,9 @@ fn subscribers_of(consumer: &Consumer<'_>, lease: Option<LeaseId>) -> Subscriber
 /// Returns whether the next messages wait because their consumer has not completed them. Under conflation, a newer one replaces them.
 fn is_given_back(consumer: &Consumer<'_>, cursor: &Cursor) -> bool {
     let has_past = cursor.retries > 0 || cursor.not_before.is_some() || cursor.deliveries.attempts() > 0;
-    cursor.lease.is_none() && !consumer.group.conflation && (has_past || !consumer.dead_ahead(cursor.committed).is_empty())
+    cursor.lease.is_none()
+        && !consumer.group.conflation
+        && (has_past || !consumer.dead_ahead(cursor.committed).is_empty())
 }
 
 /// What a call says about the first message that it does not complete.

@@ -7,7 +7,7 @@ mod subscriber;
 mod terms;
 
 pub use event_type::type_of;
-pub use subscriber::{Route, StartAt, Subscriber};
+pub use subscriber::{Route, Subscriber};
 pub use terms::{ALL_TYPES, Agreement, Terms};
 
 /// The SQLSTATE of a warning that a group will repeat, skip or lack messages. The sidecar passes these on.

@@ -2,7 +2,7 @@
 
 use super::terms::{ALL_TYPES, Agreement, Terms};
 use crate::error::{Error, ErrorKind};
-use crate::jobs::job_queue::{Answer, Mode, Setup};
+use crate::jobs::job_queue::{Answer, Mode, Setup, StartAt};
 use crate::names::{MAX_SHOWN_CHARS, check_group, cut};
 use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Deserialize;
@@ -37,16 +37,6 @@ pub struct Subscriber {
     pub start: Option<StartAt>,
     /// Whether the declaration fails, instead of warning, if the group would repeat, skip or lack events unasked.
     pub refuse_gap: bool,
-}
-
-/// Where a group starts that a subscriber or a worker creates.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StartAt {
-    /// With the oldest stored message.
-    Oldest,
-    /// Behind all stored messages.
-    Now,
 }
 
 /// What becomes of an event.

@@ -10,7 +10,6 @@ pub mod id;
 pub mod json_values;
 pub mod lines;
 pub mod number;
-pub mod slips;
 pub mod subscription_mode;
 pub mod text;
 pub mod time;

@@ -68,7 +68,7 @@ pub enum PayloadError {
         /// A similar key, or all keys.
         advice: String,
     },
-    /// An object has a key that is not read, but must not be ignored: see [`crate::input::slips`].
+    /// An object has a key that is not read, but must not be ignored: see [`crate::slips`].
     #[error("{problem}")]
     Slip {
         /// The key, its place, and what to write instead.

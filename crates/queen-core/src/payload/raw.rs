@@ -4,7 +4,7 @@
 //! unlike those of serde.
 
 use super::PayloadError;
-use crate::input::slips::{Misplaced, Slip};
+use crate::slips::{Misplaced, Slip};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -15,7 +15,7 @@ use std::fmt;
 ///
 /// `convert` gets the index of the object, and for each key in `keys` the raw text of its value, or `None` if the key
 /// is missing. If a key occurs several times, its last value is used. `what` is the name of the array in error
-/// messages. Other keys are ignored, unless they are [slips](crate::input::slips).
+/// messages. Other keys are ignored, unless they are [slips](crate::slips).
 pub(crate) fn list<'a, const N: usize, T>(
     json: &'a str,
     what: &'static str,
@@ -100,7 +100,7 @@ pub fn read_object<'a, const N: usize>(
     object_with(json, Keys { known: keys, others: Others::Ignored })
 }
 
-/// Reads a JSON object like [`read_object`]. Also describes its first [slip](crate::input::slips), for which the caller
+/// Reads a JSON object like [`read_object`]. Also describes its first [slip](crate::slips), for which the caller
 /// should refuse it.
 pub fn read_checked<'a, const N: usize>(
     json: &'a str,

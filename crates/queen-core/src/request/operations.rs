@@ -3,9 +3,9 @@
 use super::acks::{AckItem, parse_acks};
 use super::items::{PUSH_OPTIONS, PushItem};
 use super::timers::{TimerOperation, parse_timers};
-use crate::input::slips::{self, Misplaced};
 use crate::jobs::outcome::JobResult;
 use crate::payload::{PayloadError, raw};
+use crate::slips::{self, Misplaced};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 

@@ -7,15 +7,16 @@ pub(crate) mod innermost_cause;
 pub(crate) mod once_outcome;
 pub(crate) mod progress;
 pub(crate) mod settlement;
+mod start_at;
 pub(crate) mod statement;
 
 use crate::errors::Error;
-use crate::subscriber::StartAt;
 use delivery::{Delivered, Leased, MessageKey};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use settlement::{Mode, Settlement};
+pub use start_at::StartAt;
 use statement::{Claimant, Statement};
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::forecast::Forecast;
 use super::history::History;
 use super::{marks, the_group};
 use crate::broker::groups::mark_lifetime::Lifetime;
-use crate::broker::groups::seek::{Target, after_hole, committed_after, visit_affected};
+use crate::broker::groups::target::{Target, after_hole, committed_after, visit_affected};
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, blocked};
 use crate::broker::storage::survey::Survey;

@@ -2,7 +2,7 @@
 
 use super::history::{self, History};
 use super::{moves, the_group};
-use crate::broker::groups::seek::Target;
+use crate::broker::groups::target::Target;
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, Position};
 use crate::broker::rights;
@@ -15,8 +15,8 @@ use crate::tables::groups::event_type;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::outcomes::outcome;
 use crate::tables::queues::queue::Queue;
-use queen_core::events::{StartAt, Subscriber};
-use queen_core::jobs::job_queue::Settings;
+use queen_core::events::Subscriber;
+use queen_core::jobs::job_queue::{Settings, StartAt};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::cut;
 use queen_core::types::{Micros, PartitionNo};

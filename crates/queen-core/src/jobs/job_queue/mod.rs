@@ -9,7 +9,7 @@ use crate::options::OPTION_NAMES;
 use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Serialize;
 use serde_json::json;
-pub use settings::Settings;
+pub use settings::{Settings, StartAt};
 use setup::SetUpAs;
 pub use setup::Setup;
 

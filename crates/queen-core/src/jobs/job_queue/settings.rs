@@ -1,12 +1,21 @@
 //! Reads what a worker says about itself.
 
 use crate::error::{Error, ErrorKind};
-use crate::events::StartAt;
 use crate::input::number;
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use crate::options::{Mode, QueueOptions};
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+/// Where a group starts that a subscriber or a worker creates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StartAt {
+    /// With the oldest stored message.
+    Oldest,
+    /// Behind all stored messages.
+    Now,
+}
 
 /// The argument `settings` of `queen.declare_jobs`, whose header describes the fields.
 #[derive(Clone, PartialEq, Eq, Debug)]

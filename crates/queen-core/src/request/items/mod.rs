@@ -1,8 +1,8 @@
 //! Reads the messages of a push from JSON.
 
-use crate::input::slips::Misplaced;
 use crate::names;
 use crate::payload::{PayloadError, raw};
+use crate::slips::Misplaced;
 use crate::types::{FlowId, Micros, TraceId};
 use std::borrow::Cow;
 use std::cell::OnceCell;

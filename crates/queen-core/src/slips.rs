@@ -3,8 +3,7 @@
 //! Clients of Queen MQ send names that mean nothing here, so most calls ignore unknown ones. But ignoring `consumer_group`
 //! would consume another group's messages, and ignoring `delaySeconds` would deliver a message early.
 
-use super::MAX_SHOWN_CHARS;
-use crate::names;
+use crate::names::{self, MAX_SHOWN_CHARS};
 
 /// Names that SQL or other routes have for the same thing, each with the name that a call may read instead.
 const SYNONYMS: [(&str, &str); 8] = [
