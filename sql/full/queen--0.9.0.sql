@@ -2152,6 +2152,8 @@ END $$;
 -- still get the message. Commit soon: until then, the group does not get the earlier messages of the partition, and
 -- none at all if it has never popped.
 --
+-- A seek back to a stored message delivers it again, however it has ended.
+--
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
 -- The id of a flow cancels its last job, and queen.cancel_flow also its members.
 --
@@ -2626,13 +2628,13 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 
 -- functions/produce/transaction.sql
 
--- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+-- Pushes and acknowledges messages in one call. If an operation fails, success is false, and nothing is pushed or completed.
 -- A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 --
 -- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
 -- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
--- acknowledgment needs a leaseId, or its lease among requiredLeases.
+-- acknowledgment needs a leaseId, or its lease among requiredLeases. To repeat a call safely, give each push a transactionId.
 --
 -- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. If the call also has
 -- pushes or timers, it therefore records only its failures, and answers with the reason ack_rejected.
@@ -2657,7 +2659,7 @@ CREATE FUNCTION queen.transaction(operations json)
     AS 'MODULE_PATHNAME', 'queen_transaction';
 
 COMMENT ON FUNCTION queen.transaction(json) IS
-'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+'Pushes and acknowledges messages in one call. If an operation fails, success is false, and nothing is pushed or completed.
 A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
 REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
@@ -2778,8 +2780,8 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 --         error, but is refused with `partitionId is required` or `partitionId is not a UUID`.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (as in queen.ack); QN011
 --         (damaged segment); QN012 (unknown segment format).
--- Example: SELECT * FROM queen.ack_batch((SELECT json_agg(json_build_object(
---          'leaseId', lease_id, 'partitionId', partition_id, 'transactionId', transaction_id)) FROM queen.pop('orders', 'billing')));
+-- Example: SELECT a.* FROM queen.pop('orders', 'billing') m, queen.ack_batch(json_build_array(json_build_object(
+--          'leaseId', m.lease_id, 'partitionId', m.partition_id, 'transactionId', m.transaction_id))) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -2792,8 +2794,8 @@ CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAUL
 
 COMMENT ON FUNCTION queen.ack_batch(json, text) IS
 'Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay, job, traceback}.
-Example: SELECT * FROM queen.ack_batch((SELECT json_agg(json_build_object(
-         ''leaseId'', lease_id, ''partitionId'', partition_id, ''transactionId'', transaction_id)) FROM queen.pop(''orders'', ''billing'')));';
+Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m, queen.ack_batch(json_build_array(json_build_object(
+         ''leaseId'', m.lease_id, ''partitionId'', m.partition_id, ''transactionId'', m.transaction_id))) a;';
 REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 
 -- functions/consume/ack_lease.sql
@@ -6219,7 +6221,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, tim
 --         overtaken counts the dead letters that if_overtaken has skipped or replayed.
 --         It can also have "warnings", as in that function.
 -- Errors: 22023 (invalid filter); QN028 (a dead letter is overtaken); those of queen.dlq_move_v1. After an error, nothing is moved.
--- Example: SELECT queen.dlq_move_all('orders');
+-- Example: SELECT queen.dlq_move_all('orders', if_overtaken => 'skip');
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no
@@ -6232,7 +6234,7 @@ CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL,
 
 COMMENT ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) IS
 'Replays all pending dead letters of a queue, and keeps their order within each key.
-Example: SELECT queen.dlq_move_all(''orders'');';
+Example: SELECT queen.dlq_move_all(''orders'', if_overtaken => ''skip'');';
 REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_move_v1.sql

@@ -127,7 +127,7 @@ fn run_operations(
             }
             let is_completed = result.noop || (result.settled > 0 && !result.dlq && !result.dropped);
             if has_effects && item.status == Status::Completed && !is_completed {
-                void.get_or_insert_with(|| refused_ack(&transaction_id, VOID_COMPLETION));
+                void.get_or_insert_with(|| void_completion(&transaction_id));
             }
             results.push((*position, Done::Acknowledged { transaction_id, result }));
         }
@@ -159,7 +159,13 @@ fn run_operations(
     Ok(results.into_iter().map(|(_, result)| result).chain(timers).collect())
 }
 
-const VOID_COMPLETION: &str = "it is behind a message that is not completed, so only the failures are recorded";
+fn void_completion(transaction_id: &str) -> Undone {
+    let error = format!(
+        "QTXN ack of \"{}\" was rejected: it is behind a message that is not completed; only the failures are recorded",
+        names::cut(transaction_id, 64)
+    );
+    Undone { reason: "ack_rejected", error, refusal: None }
+}
 
 fn settle(
     tables: &Tables,

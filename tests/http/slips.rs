@@ -97,7 +97,12 @@ async fn an_acknowledgment_with_a_slip_settles_nothing() {
     http.push(&queue, &[json!(1)]).await;
     let message = &http.pop(&queue, "").await[0];
     let ack = ack_of(message);
-    for (key, value) in [("Status", json!("failed")), ("delaySeconds", json!(60)), ("consumer_group", json!("audit"))] {
+    for (key, value) in [
+        ("Status", json!("failed")),
+        ("stauts", json!("failed")),
+        ("delaySeconds", json!(60)),
+        ("consumer_group", json!("audit")),
+    ] {
         let one = with(ack.clone(), key, &value);
         refusal(&http.post("/api/v1/ack", &one).await);
         refusal(&http.post("/api/v1/transaction", &json!([with(one, "type", &json!("ack"))])).await);
@@ -128,6 +133,7 @@ async fn lists_and_replays_refuse_the_spellings_of_sql() {
     }
     let replay = format!("/api/v1/dlq/{}/replay", dead_letters(http, &queue).await[0]["id"].as_str().unwrap());
     refusal(&http.post(&replay, &json!({"to_queue": "other"})).await);
+    refusal(&http.post(&replay, &json!({"ifOvertaken": "refuse"})).await);
     refusal(&http.post(&format!("{replay}?queue=other"), &json!({})).await);
     assert_eq!(dead_letters(http, &queue).await.len(), 1);
 }

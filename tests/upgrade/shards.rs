@@ -75,7 +75,7 @@ fn assert_nothing_is_lost(database: &str) {
     assert_eq!(sql(&format!("SELECT queen.ack_lease('{lease}')")), "1");
     assert_eq!(read("invoices", "billing"), "invoice-3 invoice-4");
     assert_eq!(sql("SELECT transaction_id, error FROM queen.dlq('invoices')"), "invoice-1|wrong amount");
-    sql("SELECT queen.dlq_move_all('invoices')");
+    sql("SELECT queen.dlq_move_all('invoices', if_overtaken => 'replay')");
     assert_eq!(sql("SELECT payload FROM queen.pop('invoices', 'billing', auto_ack => true)"), r#"{"n": 1}"#);
 }
 

@@ -131,13 +131,16 @@ pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 
 /// Returns the candidate that `name` can only be a slip for: the same words in another style, such as `lease_time` for
 /// `leaseTime`, or one wrong letter in a long name. This is stricter than [`nearest`], so that it can justify a refusal.
+///
+/// `status` counts as long, because an acknowledgment without it completes its message.
 pub fn near_miss<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let letters = |name: &str| -> String {
         name.chars().take(MAX_NAME_CHARS).filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
     };
     let name = letters(name);
     let slips = candidates.into_iter().map(|candidate| (strsim::osa_distance(&name, &letters(candidate)), candidate));
-    slips.filter(|(slips, candidate)| *slips <= usize::from(candidate.len() > 6)).min().map(|(_, candidate)| candidate)
+    let allowed = |candidate: &str| usize::from(candidate.len() > 6 || candidate == "status");
+    slips.filter(|(slips, candidate)| *slips <= allowed(candidate)).min().map(|(_, candidate)| candidate)
 }
 
 /// Checks a trace name, by which consumers group their notes about messages.

@@ -53,7 +53,10 @@ pub async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> Ha
 /// Reads from the request body the queue and partition into which to replay a dead letter. By default, a message is
 /// replayed to its original queue and partition.
 fn destination(context: &Context, body: &Bytes) -> Result<[Option<String>; 2], String> {
-    let fields = context.members(body, &["queue", "partition"]).map_err(|p| p.text().to_owned())?;
+    let fields = context.members(body, &["queue", "partition", "ifOvertaken"]).map_err(|p| p.text().to_owned())?;
+    if fields[2].is_some_and(|decision| decision != r#""replay""#) {
+        return Err("this route replays even an overtaken dead letter; ifOvertaken is for plans and repairs".to_owned());
+    }
     let queue = json_body::string(fields[0], "queue").map_err(|p| p.text().to_owned())?;
     let partition = json_body::partition(fields[1]).map_err(|p| p.text().to_owned())?;
     // The database trims the names, unless the spaces belong to the name of a queue.

@@ -19,8 +19,8 @@
 --         error, but is refused with `partitionId is required` or `partitionId is not a UUID`.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (as in queen.ack); QN011
 --         (damaged segment); QN012 (unknown segment format).
--- Example: SELECT * FROM queen.ack_batch((SELECT json_agg(json_build_object(
---          'leaseId', lease_id, 'partitionId', partition_id, 'transactionId', transaction_id)) FROM queen.pop('orders', 'billing')));
+-- Example: SELECT a.* FROM queen.pop('orders', 'billing') m, queen.ack_batch(json_build_array(json_build_object(
+--          'leaseId', m.lease_id, 'partitionId', m.partition_id, 'transactionId', m.transaction_id))) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.

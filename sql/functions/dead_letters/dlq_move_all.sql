@@ -16,7 +16,7 @@
 --         overtaken counts the dead letters that if_overtaken has skipped or replayed.
 --         It can also have "warnings", as in that function.
 -- Errors: 22023 (invalid filter); QN028 (a dead letter is overtaken); those of queen.dlq_move_v1. After an error, nothing is moved.
--- Example: SELECT queen.dlq_move_all('orders');
+-- Example: SELECT queen.dlq_move_all('orders', if_overtaken => 'skip');
 -- Tables: Those of queen.dlq_move_v1.
 -- Locks: The dead letters, then their partitions, until the transaction ends.
 -- Read-only: no

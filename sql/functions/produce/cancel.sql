@@ -4,6 +4,8 @@
 -- still get the message. Commit soon: until then, the group does not get the earlier messages of the partition, and
 -- none at all if it has never popped.
 --
+-- A seek back to a stored message delivers it again, however it has ended.
+--
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
 -- The id of a flow cancels its last job, and queen.cancel_flow also its members.
 --

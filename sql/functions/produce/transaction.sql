@@ -1,10 +1,10 @@
--- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+-- Pushes and acknowledges messages in one call. If an operation fails, success is false, and nothing is pushed or completed.
 -- A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 --
 -- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
 -- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
--- acknowledgment needs a leaseId, or its lease among requiredLeases.
+-- acknowledgment needs a leaseId, or its lease among requiredLeases. To repeat a call safely, give each push a transactionId.
 --
 -- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. If the call also has
 -- pushes or timers, it therefore records only its failures, and answers with the reason ack_rejected.

@@ -82,7 +82,8 @@ pub fn seek(
         None if skips_idle => partitions_to_move(tables, queue, &group, target),
         None => (keep_committed(tables, &group, partition::all_with_uncommitted(tables, queue.qid)), 0),
     };
-    let has_skipped = move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, &actor));
+    // Nobody takes work from a group that only begins behind it, so that must not count against a job or its flow.
+    let has_skipped = move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, exists.then_some(&actor)));
     // The preview has taken no lock, so a push or a rewind may have committed since.
     if must_not_skip && has_skipped {
         return Err(effect.refusal(queue, group_name));
@@ -114,7 +115,7 @@ pub fn move_to(
     group: &Subscription,
     pids: &[PartitionNo],
     target: Target,
-    ending: (Outcome, &str),
+    ending: (Outcome, Option<&str>),
 ) -> bool {
     let has_passed = Cell::new(false);
     delivery_hints::move_group(tables, group, pids, |pid, removed| {
@@ -149,7 +150,7 @@ fn note_outcomes(
     removed: &[Delivery],
     first: Offset,
     upto: Offset,
-    (ending, actor): (Outcome, &str),
+    (ending, actor): (Outcome, Option<&str>),
 ) -> Vec<(Offset, Offset)> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     kept::before_rewind(consumer, upto);
@@ -183,7 +184,7 @@ fn note_outcomes(
     let mut recorded = Vec::new();
     let mut record = |from: Offset, to: Offset| {
         if from <= to {
-            outcome::record(tables, gid, pid, from, to, ending, Some(actor));
+            outcome::record(tables, gid, pid, from, to, ending, actor);
             recorded.push((from, to));
         }
     };

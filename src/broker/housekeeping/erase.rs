@@ -153,7 +153,7 @@ impl<'a> Erasure<'a> {
                     unread_dead += if dead.contains_key(&group.name) { losses::unread_dead(&reader) } else { 0 };
                 }
             }
-            seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
+            seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, Some(&actor)));
             self.warnings.extend(moves::of_erasure(
                 queue,
                 &group,

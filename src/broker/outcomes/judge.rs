@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::tables::outcomes::message_fate::{self, Event};
 use crate::tables::outcomes::{job_value, outcome};
+use crate::tables::settle::passed_message;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Stage};
 use queen_core::jobs::outcome::Outcome;
@@ -55,13 +56,24 @@ impl Judge {
         self.stage_in(&consumer.delivery_state_of(place.offset), consumer, place)
     }
 
-    /// Like [`Self::stage`], but a [substitute](Place::substitute) answers for its original.
-    pub fn stage_of_work(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
-        let own = self.stage(consumer, place)?;
-        place.substitute(consumer).map_or(Ok(own), |substitute| self.stage(consumer, substitute))
+    /// A message that was completed in passing still runs, because a late report may fail it. That is asked after the state and
+    /// before the outcome, which commit with the beginning and the end of that wait.
+    fn certain_stage(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
+        let state = consumer.delivery_state_of(place.offset);
+        let may_be_passed = matches!(state, State::Settled) && !consumer.may_share();
+        if may_be_passed && passed_message::is_awaited(consumer.tables, consumer.ids(), place.offset) {
+            return Ok(Stage::Running);
+        }
+        self.stage_in(&state, consumer, place)
     }
 
-    /// Like [`Self::stage`], for a caller that has read the state.
+    /// Tells whoever waits for a job how far it is. A [substitute](Place::substitute) answers for its original.
+    pub fn stage_of_work(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
+        let own = self.certain_stage(consumer, place)?;
+        place.substitute(consumer).map_or(Ok(own), |substitute| self.certain_stage(consumer, substitute))
+    }
+
+    /// Returns the stage of a message whose state the caller has read.
     pub fn stage_in(&mut self, state: &State, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
         Ok(match state {
             State::Settled => Stage::Ended(self.ending(consumer, place)?),

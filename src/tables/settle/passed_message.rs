@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi;
 use crate::pg::process::{clock, interrupts};
-use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
@@ -96,6 +96,14 @@ pub fn first_awaited(tables: &Tables, (gid, pid): (GroupNo, PartitionNo)) -> Opt
     let mut scan = table.scan(BY_OFFSET, &[eq(1, gid), eq(2, pid)], Visibility::LatestSnapshot);
     let mut rows = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row).1));
     rows.find(|passed| passed.expires_at > now).map(|passed| passed.first)
+}
+
+/// Returns whether a report may still come on the message at `offset`.
+pub fn is_awaited(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: Offset) -> bool {
+    let table = tables.passed_message().borrow();
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::LessOrEqual, offset)];
+    let nearest = table.scan(BY_OFFSET, &keys, Visibility::LatestSnapshot).backward().map(|row| from_row(&row).1);
+    nearest.is_some_and(|passed| passed.last >= offset && passed.expires_at > clock::now())
 }
 
 pub fn remove_expired() {

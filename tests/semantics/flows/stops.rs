@@ -182,3 +182,37 @@ async fn a_result_fails_no_member_whose_flow_can_do_without_or_whose_work_commit
     }
     assert_eq!(db.last_jobs().await, "3 completed, 3 total");
 }
+
+#[queen_tests::on_ordered_engine]
+async fn a_flow_waits_for_the_report_on_a_member_that_http_has_completed_in_passing() {
+    for (report, last_jobs) in
+        [(Some("failed"), ""), (Some("completed"), "2 completed, 2 total"), (None, "2 completed, 2 total")]
+    {
+        let db = Db::new().await;
+        db.sealed_flow("", 2).await;
+        let batch = db.pop("'q', 'g', batch => 2, lease_seconds => 60, subscription_mode => 'all'").await;
+        let (first, second) = batch.ids.split_once(' ').expect("two members");
+        db.ack_as_queen_mq(&batch, second, "completed").await;
+        assert_eq!(db.last_jobs().await, "");
+        match report {
+            Some(status) => _ = db.ack_as_queen_mq(&batch, first, status).await,
+            None => db.run("SELECT pg_sleep(61)").await,
+        }
+        assert_eq!(db.last_jobs().await, last_jobs, "{report:?}");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn only_a_seek_of_an_existing_group_takes_members_from_their_flow() {
+    for (exists, last_jobs) in [(false, "2 completed, 2 total"), (true, "")] {
+        let db = Db::new().await;
+        db.sealed_flow("", 2).await;
+        db.settle_next("completed").await;
+        if exists {
+            db.run("SELECT queen.seek('q', 'second', to_timestamp => '-infinity')").await;
+        }
+        db.run("SELECT queen.seek('q', 'second', to_end => true)").await;
+        db.settle_next("completed").await;
+        assert_eq!(db.last_jobs().await, last_jobs);
+    }
+}

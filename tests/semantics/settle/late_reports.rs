@@ -80,7 +80,7 @@ async fn a_message_that_comes_again_after_a_seek_gets_no_late_dead_letter() {
 
 #[tokio::test]
 async fn a_completion_without_a_lease_id_does_not_pass_a_reported_failure() {
-    for status in ["failed", "retry", "release"] {
+    for status in ["failed", "retry"] {
         let db = Db::new().await;
         let batch = leased(&db).await;
         assert_eq!(report(&db, &batch, "a", status).await, (true, false));

@@ -42,7 +42,7 @@ async def test_the_flags_of_the_command():
     flags = (
         "--concurrency 3 --queue flags --group g --ordered --lease 600 --grace 20 --unknown-jobs-wait 60 --no-convert"
     )
-    flags += " --keep-finished 3600 --dead-suffix .failed --log-level warning"
+    flags += " --keep-finished 3600 --dead-suffix .failed --log-level warning --start oldest"
     command = ["-m", "queen_jobs", "--database", URL, *flags.split()]
     subprocess.run([sys.executable, *command, "command_jobs", "--reload", "--declare"], check=True)
     assert options("flags", "completedRetentionSeconds", "deadLetterTo") == [HOUR, "flags.failed"]
