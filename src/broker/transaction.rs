@@ -122,7 +122,8 @@ fn run_operations(
     let mut void = None;
     for ((positions, items), of_group) in acks.values().zip(settle(&tables, tenant, &acks, interface)?) {
         for ((position, item), Acknowledged { transaction_id, result }) in positions.iter().zip(items).zip(of_group) {
-            if !result.success {
+            // A rollback would lose the dead letter of a late failure.
+            if !(result.success || result.dlq) {
                 return Err(refused_ack(&transaction_id, result.error.unwrap_or("rejected")));
             }
             let is_completed = result.noop || (result.settled > 0 && !result.dlq && !result.dropped);

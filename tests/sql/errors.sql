@@ -98,6 +98,9 @@ SELECT queen.dlq_repair('0190aaaa-0000-7000-8000-00000000000f', '1', 'r');
 -- QN028 an overtaken dead letter
 SELECT status FROM queen.push('dead', '3', partition => 'other');
 SELECT queen.dlq_move_all('dead');
+-- 55006 a group with a running worker
+SELECT queen.report_worker('w', 'g', '{dead}');
+SELECT queen.drop_consumer_group('g', 'dead');
 -- 22007 malformed times
 SELECT queen.pop('q', 'new', subscription_from => 'soon');
 -- 25001 in a transaction block, 25006 in a read-only transaction

@@ -18,7 +18,7 @@ use crate::tables::outcomes::outcome;
 use crate::tables::position::cursor::Cursor;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::passed_message::{self, Passed};
-use queen_core::delivery::ack::{AckResult, Settlement, Status};
+use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, Settlement, Status};
 use queen_core::delivery::parallel::without;
 use queen_core::id::LeaseKind;
 use queen_core::names;
@@ -128,5 +128,6 @@ fn accept(consumer: &Consumer<'_>, passed: &Passed, at: Offset, ack: &Ack<'_>, s
     let mut report = failure::describe(&failed, &Ack { error, ..*ack }, Followers::GoOn, now);
     report.reason = REPORTED_LATE.into();
     failure::file_as(consumer, &report, span)?;
-    Ok(AckResult { success: true, dlq: true, ..AckResult::default() })
+    // Queen MQ's clients expect this refusal, because the message does not come again.
+    Ok(AckResult { dlq: true, ..failure::refused(ALREADY_COMMITTED) })
 }

@@ -5,7 +5,7 @@ use crate::try_rows;
 use queen_core::options::GOVERNANCE_OPTIONS;
 
 const OWN: &str = r#""queue": "q", "consumerGroup": "own""#;
-const REPLAY: &str = "SELECT queen.dlq_move_all('q', 'own') -> 'moved'";
+const REPLAY: &str = "SELECT queen.dlq_move_all('q', 'own', if_overtaken => 'replay') -> 'moved'";
 
 /// The groups `own` and `other` each have a dead letter and a retrying message in the keys `a` and `b`.
 async fn failed_keys(options: &str) -> Scene {
@@ -33,7 +33,7 @@ async fn a_service_lists_and_retries_one_key_of_its_own_group() {
         &*format!("json_array_length(queen.list_jobs({key}) -> 'jobs')"),
         "count(*) FROM queen.dlq_list_v2('q', 'own', partition => 'a')",
         &format!("queen.run_jobs_now({key}) -> 'changed'"),
-        r#"queen.dlq_move_all('q', 'own', '{"partition": "a"}') -> 'moved'"#,
+        r#"queen.dlq_move_all('q', 'own', '{"partition": "a"}', if_overtaken => 'replay') -> 'moved'"#,
         "queen.dlq_discard(array_agg(id), 'test', 'n') FROM queen.dlq('q', 'own')",
         &format!(r#"queen.fail_jobs('{{{OWN}, "partition": "b"}}') -> 'changed'"#),
     ] {

@@ -373,10 +373,14 @@ async fn the_checkup_names_the_queues_with_queen_mqs_preset_until_the_database_m
 
 #[tokio::test]
 async fn the_first_worker_sets_up_a_new_queue_although_it_has_a_limit_of_deliveries() {
-    for function in ["configure", "configure_json"] {
+    for (function, parallel) in [("configure", "default"), ("configure_json", "none")] {
         let db = Db::new().await;
         db.run(&format!(r#"SELECT queen.{function}('q', '{{"maxDeliveries": 50}}')"#)).await;
         assert_eq!(db.rows("SELECT queen.declare_jobs('q', 'g') ->> 'mode'").await, "parallel", "{function}");
-        assert_eq!(db.options("q", "parallel maxDeliveries deadLetterTo").await, "all|50|.dead", "{function}");
+        assert_eq!(
+            db.options("q", "parallel maxDeliveries deadLetterTo").await,
+            format!("{parallel}|50|.dead"),
+            "{function}"
+        );
     }
 }

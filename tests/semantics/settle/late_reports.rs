@@ -29,7 +29,7 @@ async fn each_late_failure_files_one_dead_letter() {
             let db = Db::new().await;
             let batch = leased(&db).await;
             assert!(report(&db, &batch, id, first).await.0);
-            assert_eq!(report(&db, &batch, "a", status).await, (true, true), "{status} after {id} {first}");
+            assert_eq!(report(&db, &batch, "a", status).await, (false, true), "{status} after {id} {first}");
             assert_eq!(report(&db, &batch, "a", status).await, (false, false));
             assert_eq!(report(&db, &batch, "b", "completed").await, (true, false));
             assert_eq!(report(&db, &batch, "b", status).await, (false, false), "its consumer has completed it");
@@ -41,12 +41,23 @@ async fn each_late_failure_files_one_dead_letter() {
 }
 
 #[tokio::test]
+async fn a_transaction_keeps_the_dead_letter_of_a_late_failure() {
+    let db = Db::new().await;
+    let batch = leased(&db).await;
+    report(&db, &batch, "d", "completed").await;
+    let mut operations: Value = serde_json::from_str(&ack_items(&batch, &[("a", "failed")])).unwrap();
+    (operations[0]["type"], operations[0]["consumerGroup"]) = ("ack".into(), "g".into());
+    assert_eq!(db.rows(&format!("SELECT queen.transaction_json('{operations}')::json -> 'success'")).await, "true");
+    assert_eq!(dead_letters(&db).await, "a|reported_late");
+}
+
+#[tokio::test]
 async fn a_late_failure_blocks_no_key() {
     let db = Db::new().await;
     let batch = leased(&db).await;
     db.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}')"#).await;
     report(&db, &batch, "d", "completed").await;
-    assert_eq!(report(&db, &batch, "b", "failed").await, (true, true));
+    assert_eq!(report(&db, &batch, "b", "failed").await, (false, true));
     db.push_to("q", "key", "e").await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "e");
 }
@@ -60,7 +71,7 @@ async fn the_messages_are_kept_until_their_lease_would_have_expired() {
     let wait = format!("SELECT pg_sleep(50); SELECT queen.maintain(); SELECT queen.renew_lease('{}', 60)", batch.lease);
     db.run(&wait).await;
     db.run("SELECT pg_sleep(50); SELECT queen.maintain()").await;
-    assert_eq!(report(&db, &batch, "a", "failed").await, (true, true));
+    assert_eq!(report(&db, &batch, "a", "failed").await, (false, true));
     db.run("SELECT pg_sleep(11)").await;
     assert_eq!(report(&db, &batch, "b", "failed").await, (false, false));
     db.run("SELECT queen.maintain()").await;

@@ -58,8 +58,9 @@ async fn a_completion_may_pass_events_that_its_subscriber_ignores() {
     .await;
     let settings = json!({"handlers": [{"types": ["wanted"], "batch": 10}], "ignore": ["other"]});
     db.run(&format!("SELECT queen.declare_events('q', 'g', '{settings}')")).await;
-    let acks = "json_agg(json_build_object('partitionId', partition_id, 'transactionId', transaction_id, 'leaseId', lease_id))";
-    let items = db.rows(&format!("SELECT {acks} FROM queen.pop_events('q', 'g', '{settings}')")).await;
+    let acks = "json_agg(json_build_object('partitionId', partition_id, 'transactionId', wanted, 'leaseId', lease_id))";
+    let pop = format!("queen.pop_events('q', 'g', '{settings}')");
+    let items = db.rows(&format!("SELECT {acks} FROM {pop}, unnest('{{1,3}}'::text[]) wanted")).await;
     let settled = format!("SELECT string_agg(settled::text, ' ') FROM queen.ack_batch({})", quote(&items));
     assert_eq!(db.rows(&settled).await, "1 2");
 }
