@@ -39,7 +39,7 @@ impl Partition {
             message: backend.prepare("SELECT m.payload_text FROM queen.message($1, $2) m").await,
             seek: backend
                 .prepare(
-                    "SELECT queen.seek('orders', 'billing', to_timestamp =>
+                    "SELECT queen.seek('orders', 'billing', allow_skip => true, to_timestamp =>
                         (SELECT created_at FROM queen.message($1, $2)))",
                 )
                 .await,

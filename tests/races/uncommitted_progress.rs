@@ -63,7 +63,8 @@ async fn begin(session: &Session, open: &Session, (parallel, change, partition):
     let mut undo = "ROLLBACK".to_owned();
     let statement = match change {
         Change::SeekToEnd => "SELECT queen.seek('q', 'g', to_end => true)".to_owned(),
-        Change::SeekAndPop => "SELECT queen.seek('q', 'g', to_timestamp => max(created_at)) FROM queen.messages('q');
+        Change::SeekAndPop => "SELECT queen.seek('q', 'g', to_timestamp => max(created_at), allow_skip => true)
+                                 FROM queen.messages('q');
                                SELECT queen.pop('q', 'g', auto_ack => true)"
             .to_owned(),
         Change::DropGroup => "SELECT queen.drop_consumer_group('g', 'q')".to_owned(),
