@@ -31,7 +31,7 @@ pub async fn fill(session: &Session) {
     session.append("jobs", "Default", &["leased", "waiting"]).await;
     session.pop("'jobs', 'g', subscription_mode => 'all', lease_seconds => 86400").await;
     session.run("SELECT queen.push('later', '1', delay => '0')").await;
-    let plan = r#"queen.dlq_plan('r', 'c', filter => '{"queue": "q"}', canary => 0)"#;
+    let plan = r#"queen.dlq_plan('r', 'c', filter => '{"queue": "q"}', canary => 0, if_overtaken => 'replay')"#;
     session.run(&format!("SELECT queen.dlq_run(({plan} ->> 'planId')::uuid)")).await;
     session.run("SELECT queen.record_counts()").await;
 }

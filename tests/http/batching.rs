@@ -175,7 +175,7 @@ async fn failed_and_completed_acks_of_two_requests_are_not_merged() {
         let popped = http.pop(&q, "").await;
         // The ack that is processed first ends the lease. A completion is then rejected, and a failure is late.
         let (failed, completed) = tokio::join!(http.ack(&popped[0], "failed"), http.ack(&popped[2], "completed"));
-        assert_eq!(failed["success"], true, "{failed}");
+        assert_ne!(failed["success"], failed["dlq"], "{failed}");
         let left = http.pop(&q, "").await;
         match (failed["dlq"] == true, completed["success"] == true) {
             (false, false) => {

@@ -55,9 +55,9 @@ fn only_input_whose_absence_always_means_one_value_has_a_default() {
         declareSchedule.skipIfUnfinished deleteGroup.deleteMetadata deleteGroupOfQueue.deleteMetadata
         getJobResult.wait history.seconds keyHistory.limit listFailures.limit listFlows.limit listJobs.limit
         listMatchingJobs.limit listReplayPlanRecords.limit listSchedules.ended planReplay.autoWiden planReplay.canary
-        planReplay.dryRun planReplay.maxRecords planReplay.rate queuePartitions.limit
-        queuePartitions.order recordTrace.eventType retention.groupBy tailMessages.limit tailMessages.wait
-        widenReplayPlan.force workload.groupBy";
+        planReplay.dryRun planReplay.ifOvertaken planReplay.maxRecords planReplay.rate queuePartitions.limit
+        queuePartitions.order recordTrace.eventType repairDeadLetter.ifOvertaken retention.groupBy tailMessages.limit
+        tailMessages.wait widenReplayPlan.force workload.groupBy";
     fn collect(value: &Value, place: &str, key: &str, found: &mut BTreeSet<String>) {
         let place = value["operationId"].as_str().unwrap_or(place);
         let key = value["name"].as_str().unwrap_or(key);
@@ -267,7 +267,8 @@ async fn every_operation_has_a_successful_response_as_documented() {
     tour.post("configure", json!({ "queue": queue, "options": { "requireApproval": true } })).await;
     tour.token = GRACE;
     // The first message can move at once. At this rate the second cannot, so neither the canary nor the plan ends.
-    let plan = json!({ "reason": "r", "remediation": "r", "filter": { "queue": queue }, "canary": 2, "rate": 0.001 });
+    let plan = json!({ "reason": "r", "remediation": "r", "filter": { "queue": queue }, "canary": 2, "rate": 0.001,
+                       "ifOvertaken": "replay" });
     tour.values["id"] = tour.post("planReplay", plan).await["planId"].clone();
     tour.token = ADA;
     for id in ["approveReplayPlan", "runReplayPlan", "pauseReplayPlan", "resumeReplayPlan"] {

@@ -139,7 +139,8 @@ test("each group has its own result", async () => {
   const id = await task.enqueue(pool);
   for (const group of ["a", "b"]) {
     const hasValue = async () => (await task.result(pool, id, { group })).hasValue;
-    await withWorker({ jobs: [task.handle(() => group)], group }, () => until("the result", hasValue));
+    const jobs = [task.handle(() => group)];
+    await withWorker({ jobs, group, start: "oldest" }, () => until("the result", hasValue));
   }
   for (const group of ["a", "b"]) assert.equal((await task.wait(pool, id, { group })).value, group);
 });

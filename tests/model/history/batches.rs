@@ -84,7 +84,11 @@ impl History {
             (None, Some(Status::Failed)),
             (None, None),
         ]);
-        let chosen = Ack { delay: None, ..self.random_ack(&ticket.key, 1) };
+        let mut chosen = Ack { delay: None, ..self.random_ack(&ticket.key, 1) };
+        // Few other failures are final while earlier messages have no answer.
+        if (before, behind) == (None, None) {
+            chosen.status = Status::Dlq;
+        }
         let mut acks: Vec<Ack> = Vec::new();
         for other in tickets {
             let status = if other.offset < ticket.offset { before } else { behind };
