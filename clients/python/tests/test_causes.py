@@ -2,9 +2,12 @@
 
 import asyncio
 import json
+import multiprocessing
+import operator
 import socket
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -103,6 +106,17 @@ def test_a_deferral_has_no_cause() -> None:
 def test_a_timeout_is_not_explained_by_its_cancellation() -> None:
     text = wrapped(lambda: asyncio.run(asyncio.wait_for(asyncio.Event().wait(), 0.001)))
     assert text == "could not sync\ncaused by: TimeoutError"
+
+
+@pytest.mark.parametrize("kind", ["concurrent.futures", "multiprocessing"])
+def test_an_error_from_a_process_pool_is_the_cause_and_its_traceback_is_not(kind: str) -> None:
+    spawn = multiprocessing.get_context("spawn")
+    pool = ProcessPoolExecutor(1, spawn) if kind == "concurrent.futures" else spawn.Pool(1)
+    with pool, pytest.raises(KeyError) as raised:
+        list(pool.map(operator.itemgetter("EUR"), [{}]))
+    assert "Traceback" in str(raised.value.__cause__)
+    assert stored(linked([JobError("no rate"), raised.value])) == "no rate\ncaused by: KeyError: 'EUR'"
+    assert stored(raised.value) == "KeyError: 'EUR'"
 
 
 def test_a_long_text_leaves_room_for_the_cause() -> None:

@@ -1,5 +1,6 @@
 """Finds the cause that follows the text of a stored error. `vectors/causes.json` holds all libraries to one rule."""
 
+import re
 from traceback import format_exception_only
 
 CAUSED_BY = "\ncaused by: "
@@ -7,6 +8,11 @@ CAUSED_BY = "\ncaused by: "
 
 MAX_DEPTH = 32
 MAX_CAUSES = 3
+
+TRACEBACK_CARRIERS = ("_RemoteTraceback", "RemoteTraceback")
+"""The pools of `concurrent.futures` and `multiprocessing` make a child's traceback the cause of its exception."""
+
+_WITHIN_WORD = re.compile(r"\w\w")
 
 
 def summary(error: BaseException) -> str:
@@ -19,15 +25,30 @@ def cause_lines(text: str, error: BaseException) -> str:
     lines: list[str] = []
     try:
         for cause in _innermost(error, {id(error)}, MAX_DEPTH):
-            if cause is error or _message(cause) in text + "".join(lines):
+            if cause is error or _has_words(text + "".join(lines), _message(cause)):
                 continue
-            lines.append(CAUSED_BY + summary(cause))
+            if (line := CAUSED_BY + summary(cause)) not in lines:
+                lines.append(line)
             if len(lines) == MAX_CAUSES:
                 break
     except Exception:
         # A method of the user's exception has failed, which must not change the result of the attempt.
         pass
     return "".join(lines)
+
+
+def _has_words(text: str, words: str) -> bool:
+    """Return whether the text has these whole words. One without a letter, such as an id, may be there by chance."""
+    if not any(map(str.isalpha, words)):
+        return False
+
+    def splits_word(at: int) -> bool:
+        return at > 0 and _WITHIN_WORD.match(text, at - 1) is not None
+
+    start = text.find(words)
+    while start >= 0 and (splits_word(start) or splits_word(start + len(words))):
+        start = text.find(words, start + 1)
+    return start >= 0
 
 
 def _message(error: BaseException) -> str:
@@ -56,7 +77,7 @@ def _direct_causes(error: BaseException) -> tuple[object, ...]:
         # Its cause repeats the parameter, which the broker masks only after these words.
         return ()
     if error.__cause__ is not None:
-        return (error.__cause__,)
+        return () if type(error.__cause__).__name__ in TRACEBACK_CARRIERS else (error.__cause__,)
     if type(error).__module__ == "httpcore":
         # The pool below httpx raises each error again `from None`, which is no choice of the program.
         return error.args
