@@ -12,7 +12,7 @@ import sys
 import tomllib
 from pathlib import Path
 
-CRATES = ["crates/queen-connect", "crates/queen-jobs"]
+CRATES = ["crates/queen-connect", "crates/queen-cron", "crates/queen-jobs"]
 CODE_OR_RELATIVE_LINK = re.compile(r"(?s:```.*?```)|`[^`]*`|\[([^][]+)\]\((?!#|\w+:)([^)\s]+)\)")
 
 

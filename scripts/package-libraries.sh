@@ -1,5 +1,5 @@
 #!/bin/bash
-# Packs the libraries for jobs: a wheel and its source package, an npm package, and the crates queen-jobs and queen-connect.
+# Packs the libraries for jobs: a wheel and its source package, an npm package, and the crate queen-jobs with the two that it needs.
 #   package-libraries.sh [FOLDER]    the default is target/package/
 # QUEEN_REPOSITORY   the web address of the repository, which the packages then name and link to
 set -euo pipefail
@@ -25,6 +25,6 @@ cd "$copy"
 python -m build --no-isolation --outdir "$out" clients/python >/dev/null
 (cd clients/typescript && npm pack --silent --pack-destination "$out" >/dev/null)
 # `make test-install` builds a program from these files.
-"${CARGO:-cargo}" package --quiet --locked --allow-dirty --no-verify --target-dir target -p queen-connect -p queen-jobs
+"${CARGO:-cargo}" package --quiet --locked --allow-dirty --no-verify --target-dir target -p queen-connect -p queen-cron -p queen-jobs
 cp target/package/*.crate "$out"
 ls "$out"/queen_jobs-* "$out"/*.tgz "$out"/*.crate

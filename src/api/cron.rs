@@ -16,7 +16,7 @@ use crate::settings;
 use crate::tables::produce::cron::Key;
 use pgrx::pg_sys::Datum;
 use queen_core::headers::Headers;
-use queen_core::jobs::cron::{Cron, SKIP_IF_UNFINISHED, check_name};
+use queen_core::jobs::cron::{Cron, SKIP_IF_UNFINISHED, check_name, warning};
 use queen_core::names;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
@@ -61,7 +61,7 @@ pub fn read_schedule<'a>(
 
 /// Tells the caller why a schedule may not run as expected.
 pub fn advise(times: &Cron) {
-    if let Some(warning) = times.warning() {
+    if let Some(warning) = warning(times) {
         report::warning!("{warning}");
     }
     report_missing_workers();

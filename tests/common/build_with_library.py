@@ -91,8 +91,10 @@ def build_rust(libraries: Path, source: Path, folder: Path) -> None:
         options = [f"--edition={edition}", "--cap-lints=allow", "-Cstrip=debuginfo", *externs, *folders]
         subprocess.run(["rustc", *options, *arguments], cwd=ROOT, env=environment, check=True)
 
-    for name in ("queen-connect", "queen-jobs"):
+    for name in ("queen-connect", "queen-cron", "queen-jobs"):
         crate = libraries / "crates" / name
+        if not crate.exists():
+            continue
         manifest = tomllib.loads((crate / "Cargo.toml").read_text())
         for dependency, wanted in manifest["dependencies"].items():
             if isinstance(wanted, dict) and wanted.get("workspace"):

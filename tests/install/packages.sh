@@ -97,7 +97,7 @@ sidecar() {
 sidecar_from_git() {
     # Cargo takes any earlier build of these crates for that of its own checkout.
     cargo clean --quiet --release --manifest-path "$work/clone/Cargo.toml" \
-        -p queen-sidecar -p queen-core -p queen-connect -p queen-openapi
+        -p queen-sidecar -p queen-core -p queen-connect -p queen-cron -p queen-openapi
     cargo install --quiet --locked --root . --git "$git_url" queen-sidecar
     sidecar bin/queen
 }
@@ -125,8 +125,8 @@ first_rust_job() {
 
 crate_from_package() {
     mkdir .cargo
-    for name in queen-jobs queen-connect; do tar -xzf "$packages/$name-$version.crate" -C "$work"; done
-    echo "patch.crates-io.queen-connect.path = '$work/queen-connect-$version'" >.cargo/config.toml
+    for name in queen-jobs queen-connect queen-cron; do tar -xzf "$packages/$name-$version.crate" -C "$work"; done
+    for name in queen-connect queen-cron; do echo "patch.crates-io.$name.path = '$work/$name-$version'"; done >.cargo/config.toml
     crate --path "$work/queen-jobs-$version"
 }
 

@@ -16,7 +16,7 @@ MODULES = ROOT / "clients/typescript/node_modules"
 VERSION = subprocess.check_output([ROOT / "scripts/version.sh"], text=True).strip()
 REPOSITORY = "https://forge.example/someone/queen"
 WHEEL, NPM = f"queen_jobs-{VERSION}.dist-info", "package"
-JOBS, CONNECT = f"queen-jobs-{VERSION}", f"queen-connect-{VERSION}"
+JOBS, CONNECT, CRON = (f"queen-{name}-{VERSION}" for name in ("jobs", "connect", "cron"))
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def links(text):
     return re.findall(r"\]\(([^#)]+)", prose)
 
 
-@pytest.mark.parametrize("folder", [f"{WHEEL}/licenses", NPM, JOBS, CONNECT])
+@pytest.mark.parametrize("folder", [f"{WHEEL}/licenses", NPM, JOBS, CONNECT, CRON])
 def test_each_package_has_the_text_of_the_licence(unpacked, folder):
     assert (unpacked / folder / "LICENSE").read_text() == (ROOT / "LICENSE").read_text()
 
@@ -42,7 +42,7 @@ def test_each_package_has_the_text_of_the_licence(unpacked, folder):
 def test_each_package_names_the_repository(unpacked):
     assert f"\nProject-URL: Repository, {REPOSITORY}\n" in (unpacked / WHEEL / "METADATA").read_text()
     assert json.loads((unpacked / NPM / "package.json").read_text())["repository"]["url"] == f"git+{REPOSITORY}.git"
-    for crate in [JOBS, CONNECT]:
+    for crate in [JOBS, CONNECT, CRON]:
         assert tomllib.loads((unpacked / crate / "Cargo.toml").read_text())["package"]["repository"] == REPOSITORY
 
 

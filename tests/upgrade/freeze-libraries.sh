@@ -16,7 +16,7 @@ pack() {
         gzip -9 --no-name
 }
 
-pack Cargo.toml crates/queen-connect/{Cargo.toml,src} crates/queen-jobs/{Cargo.toml,README.md,src} \
+pack Cargo.toml crates/queen-{connect,cron}/{Cargo.toml,src} crates/queen-jobs/{Cargo.toml,README.md,src} \
     clients/python/{pyproject.toml,README.md,src} clients/typescript/{package.json,tsconfig.json,src} \
     >"$folder/libraries.tar.gz"
 pack --directory=tests/libraries/programs python rust typescript >"$folder/library-programs.tar.gz"

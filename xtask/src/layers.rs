@@ -33,7 +33,7 @@ struct Reserved {
 
 const ONE_CHOICE_OF_ENGINE: &str = "it alone chooses between the ordered and the parallel engine";
 
-const RULES: [Rules; 5] = [
+const RULES: [Rules; 6] = [
     Rules {
         folder: "src",
         layers: &[
@@ -105,6 +105,7 @@ const RULES: [Rules; 5] = [
     },
     Rules { folder: "crates/queen-core/src", layers: &[], reserved: &[] },
     Rules { folder: "crates/queen-connect/src", layers: &[], reserved: &[] },
+    Rules { folder: "crates/queen-cron/src", layers: &[], reserved: &[] },
     Rules { folder: "crates/queen-jobs/src", layers: &[], reserved: &[] },
 ];
 

@@ -191,7 +191,8 @@ pub fn forget_wrong_clock(now: Timestamp) {
         let Some(stored) = table::lock(key, IfLocked::Skip) else { continue };
         let last_run_at = credible_last_run(&stored, now);
         let after = now.max(last_run_at.unwrap_or(now));
-        let Ok(next_run_at) = Cron::new(&stored.cron, &stored.time_zone).and_then(|cron| next_time(&cron, after))
+        let Ok(next_run_at) =
+            Cron::new(&stored.cron, &stored.time_zone).map_err(Into::into).and_then(|cron| next_time(&cron, after))
         else {
             continue;
         };
@@ -325,7 +326,7 @@ fn judge_schedule(key: Key<'_>) -> Verdict<'_> {
     let Some(schedule) = table::find(key).filter(|schedule| !schedule.has_ended()) else { return Verdict::Drop };
     let now = clock::now();
     let run_at = now.max(schedule.next_run_at);
-    match Cron::new(&schedule.cron, &schedule.time_zone).and_then(|cron| next_time(&cron, run_at)) {
+    match Cron::new(&schedule.cron, &schedule.time_zone).map_err(Into::into).and_then(|cron| next_time(&cron, run_at)) {
         Ok(next_run_at) => {
             let runs_left = schedule.runs_left.map(|runs| runs - 1);
             let transaction_id = cron::run_id(key.name, schedule.next_run_at.unix_seconds());

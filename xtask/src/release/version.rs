@@ -6,9 +6,10 @@ use std::fs;
 use std::path::Path;
 
 /// Files, each with a text in which `{}` is the version.
-const PLACES: [(&str, &str); 11] = [
+const PLACES: [(&str, &str); 12] = [
     ("Cargo.toml", "[workspace.package]\nversion = \"{}\""),
     ("Cargo.toml", "path = \"crates/queen-connect\", version = \"{}\""),
+    ("Cargo.toml", "path = \"crates/queen-cron\", version = \"{}\""),
     ("clients/python/pyproject.toml", "\nversion = \"{}\""),
     ("clients/python/src/queen_jobs/_worker/heartbeat.py", "\"python {}\""),
     ("clients/typescript/package.json", "\"version\": \"{}\""),

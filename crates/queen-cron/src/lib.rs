@@ -1,21 +1,29 @@
 //! Cron expressions with a time zone, and the transaction ids of a schedule's runs. Times are seconds since 1970 UTC.
 //!
-//! Unlike the rest of the crate, this module reads files: those of the system's time zones.
+//! The extension and the broker in memory of `queen-jobs` both use this crate, so that a test has the times of production.
 
 mod spellings;
 
-use crate::error::{Error, ErrorKind};
-use crate::names::{self, MAX_SHOWN_CHARS, MAX_TIMER_KEY_BYTES};
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-/// Maximum length of a schedule's name. The transaction id of a run is then also a valid timer key.
-pub const MAX_NAME_BYTES: usize = MAX_TIMER_KEY_BYTES - "cron::2026-03-29T01:00:00Z".len();
-
-/// With this header, a schedule skips a time while its last run is unfinished.
-pub const SKIP_IF_UNFINISHED: &str = "x-skip-if-unfinished";
+/// Why a text is no schedule.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The fields name no times, or other ones than they seem to.
+    #[error("invalid cron expression \"{fields}\": {problem}")]
+    Expression {
+        /// The expression, without its zone.
+        fields: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// No time zone has this name.
+    #[error("unknown time zone \"{0}\"")]
+    Zone(String),
+}
 
 /// The times of a schedule.
 #[derive(Debug)]
@@ -32,7 +40,7 @@ impl Cron {
     /// Reads five fields or a word such as `@daily`, with an optional time zone behind them, or `CRON_TZ=` before.
     ///
     /// # Errors
-    /// Returns `InvalidArgument`, and names the expression or the zone.
+    /// Names the expression or the zone.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let words: Vec<_> = text.split_whitespace().collect();
         let first_zone = words.first().and_then(|word| word.strip_prefix("CRON_TZ=").or(word.strip_prefix("TZ=")));
@@ -68,32 +76,28 @@ impl Cron {
         let fixed_zone = spellings::fixed_zone(zone_name);
         let zone_name = fixed_zone.as_deref().unwrap_or(zone_name);
         // The system's data gets updates without a new release of queen.
-        let zone = TimeZone::get(zone_name).or_else(|_| TimeZoneDatabase::bundled().get(zone_name)).map_err(|_| {
-            let message = format!("unknown time zone \"{}\"", names::cut(zone_name, MAX_SHOWN_CHARS));
-            Error::new(ErrorKind::InvalidArgument, message)
-                .with_hint("After the five fields, write a name such as Europe/Berlin, or nothing for UTC.")
-        })?;
+        let zone = TimeZone::get(zone_name).or_else(|_| TimeZoneDatabase::bundled().get(zone_name));
+        let zone = zone.map_err(|_| Error::Zone(zone_name.to_owned()))?;
         Ok(Self { fields: fields.to_owned(), zone_name: zone_name.to_owned(), pattern, zone })
     }
 
     /// Checks a new schedule. A stored one need not pass this.
     ///
     /// # Errors
-    /// Returns `InvalidArgument` if the expression would run at other times than it seems to name.
+    /// Fails if the expression would run at other times than it seems to name.
     pub fn check_is_clear(&self) -> Result<(), Error> {
         spellings::misleading(&self.fields).map_or(Ok(()), |problem| Err(invalid(&self.fields, problem)))
     }
 
     /// Returns a warning if the zone has no summer time, although its name suggests a place that has one.
-    pub fn warning(&self) -> Option<String> {
-        let problem = spellings::zone_warning(&self.zone_name)?;
-        Some(format!("\"{} {}\" {problem}", names::cut(&self.fields, MAX_SHOWN_CHARS), self.zone_name))
+    pub fn zone_warning(&self) -> Option<&'static str> {
+        spellings::zone_warning(&self.zone_name)
     }
 
     /// Returns the first time after `after`. Both are seconds since 1970.
     ///
     /// # Errors
-    /// Returns `InvalidArgument` if there is none, as for 30 February.
+    /// Fails if there is none, as for 30 February.
     pub fn next(&self, after: i64) -> Result<i64, Error> {
         let start = Timestamp::from_second(after).ok().map(|time| time.to_zoned_datetime(self.zone.clone()));
         let mut times = start.into_iter().flat_map(|start| self.pattern.iter_after(start));
@@ -125,23 +129,7 @@ fn is_weekday(word: &str) -> bool {
 }
 
 fn invalid(fields: &str, problem: &str) -> Error {
-    let (fields, problem) = (names::cut(fields, MAX_SHOWN_CHARS), names::cut(problem.trim_end_matches('.'), 200));
-    Error::new(ErrorKind::InvalidArgument, format!("invalid cron expression \"{fields}\": {problem}")).with_hint(
-        "Write minute, hour, day, month and weekday, or @hourly, @daily, @weekly, @monthly or @yearly. A time zone may \
-         follow: 30 2 * * * Europe/Berlin.",
-    )
-}
-
-/// Checks the name of a schedule.
-///
-/// # Errors
-/// Returns `InvalidName` if it is too long, or has control characters.
-pub fn check_name(name: &str) -> Result<(), Error> {
-    names::check_timer_key(&run_id(name, 0)).map_err(|_| {
-        let shown = names::cut(name, MAX_SHOWN_CHARS);
-        let rule = format!("it may have at most {MAX_NAME_BYTES} bytes, and no control characters");
-        Error::new(ErrorKind::InvalidName, format!("invalid schedule name \"{shown}\": {rule}"))
-    })
+    Error::Expression { fields: fields.to_owned(), problem: problem.trim_end_matches('.').to_owned() }
 }
 
 /// Returns the transaction id of a schedule's run.
@@ -244,7 +232,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_expression_or_the_zone() {
-        let problem = |text: &str| Cron::parse(text).and_then(|cron| cron.next(0)).unwrap_err().message;
+        let problem = |text: &str| Cron::parse(text).and_then(|cron| cron.next(0)).unwrap_err().to_string();
         for text in ["", "* * * *", "61 * * * *", "0 * * * * *", "*/0 * * * *", "@reboot", "0 0 30 2 *", "é é é é é"]
         {
             assert!(problem(text).starts_with(&format!("invalid cron expression \"{text}\": ")), "{}", problem(text));
@@ -265,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_zone_without_summer_time_gets_a_warning() {
-        let has_warning = |text| Cron::parse(text).unwrap().warning().is_some();
+        let has_warning = |text| Cron::parse(text).unwrap().zone_warning().is_some();
         assert!(has_warning("@daily EST") && has_warning("@daily UTC-5") && !has_warning("@daily"));
     }
 
@@ -278,7 +266,5 @@ mod tests {
         {
             assert_eq!(parse_run_id(other), None, "{other}");
         }
-        assert!(check_name(&"n".repeat(MAX_NAME_BYTES)).is_ok());
-        assert!(check_name(&"n".repeat(MAX_NAME_BYTES + 1)).is_err());
     }
 }
