@@ -2,9 +2,12 @@
 
 import base64
 import json
+import multiprocessing
 import os
+import socket
 import subprocess
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from datetime import datetime
 from decimal import Decimal
 from itertools import cycle, islice
@@ -248,6 +251,56 @@ CAUSES |= {
     "own/token-expired": lambda v: fail(InvalidTokenError("expired")),
     "own/card-declined": lambda v: fail(Fatal(f"card of {v.reference} declined for {int(v.cents) / 100:.2f} EUR")),
     "own/address-missing": lambda v: fail(ValueError(f"{v.name} <{v.email}> has no shipping address")),
+}
+
+# Causes that a library has quoted, paths without a digit, and causes that come from other processes
+
+
+def login(v: Values) -> str:
+    return v.email.split("@")[0]
+
+
+def deep(depth: int, label: str, v: Values) -> object:
+    return deep(depth - 1, label, v) if depth else CAUSES[label](v)
+
+
+def in_pool(label: str, v: Values) -> None:
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+        try:
+            pool.submit(deep, 12, label, v).result()
+        except Exception as error:
+            raise RuntimeError(f"could not render invoice {v.id}") from error
+
+
+def connect(v: Values) -> None:
+    socket.create_connection(("127.0.0.1", refusing_port(v))).close()
+
+
+def slack(error: str, v: Values) -> dict[str, object]:
+    return {"ok": False, "error": error, "channel": v.reference}
+
+
+CAUSES |= {
+    "mysql/deadlock": lambda v: fail(Exception(1213, "Deadlock found when trying to get lock")),
+    "mysql/gone-away": lambda v: fail(Exception(2006, "The server has gone away")),
+    "mysql/duplicate-name": lambda v: fail(Exception(1062, f"Duplicate entry '{v.email}' for key 'email'")),
+    "json-answer/rate-limit": lambda v: fail(RuntimeError(json.dumps(slack("ratelimited", v)))),
+    "json-answer/invalid-auth": lambda v: fail(RuntimeError(json.dumps(slack("invalid_auth", v)))),
+    "json-answer/channel-missing": lambda v: fail(RuntimeError(json.dumps(slack("channel_not_found", v)))),
+    "dict-answer/archived": lambda v: fail(RuntimeError(slack("is_archived", v))),
+    "dict-answer/token-revoked": lambda v: fail(RuntimeError(slack("token_revoked", v))),
+    "dict-answer/no-member": lambda v: fail(RuntimeError(slack("not_in_channel", v))),
+    "builtin/name-prise": lambda v: eval("prise"),
+    "builtin/name-totl": lambda v: eval("totl"),
+    "builtin/name-custmer": lambda v: eval("custmer"),
+    "requests/users-unavailable": lambda v: with_requests(f"http://127.0.0.1:{HTTP_PORT}/users/{login(v)}", "503"),
+    "requests/users-down": lambda v: with_requests(f"http://127.0.0.1:{refusing_port(v)}/users/{login(v)}"),
+    "builtin/connection-refused": connect,
+    "builtin/division-by-zero": lambda v: int(v.cents) / 0,
+    "process-pool/key-missing": lambda v: in_pool("builtin/key-email-missing", v),
+    "process-pool/connection-refused": lambda v: in_pool("builtin/connection-refused", v),
+    "process-pool/division-by-zero": lambda v: in_pool("builtin/division-by-zero", v),
+    "wrapped/number-as-key": lambda v: sync(v, lambda: {0: v.id}[7]),
 }
 
 rows = cycle(Values(*line.split("\t")) for line in Path("values.tsv").read_text().splitlines())

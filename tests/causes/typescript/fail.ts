@@ -111,6 +111,11 @@ const causes: Record<string, (v: Values) => unknown> = {
 
   "own/channel-missing": (v) => Promise.reject(new Error(`channel ${v.snowflake} not found`)),
   "own/out-of-stock": (v) => Promise.reject(new Fatal(`out of stock: ${times(v, (n) => (n ? `${v.sku}-${n}` : v.sku)).join(", ")}`)),
+  "own/user-unavailable": (v) => Promise.reject(new Error(`GET https://id.example/users/${v.email.split("@")[0]} returned 503`)),
+
+  "json-answer/rate-limit": (v) => Promise.reject(new Error(JSON.stringify({ error: "ratelimited", channel: v.reference }))),
+  "json-answer/invalid-auth": (v) => Promise.reject(new Error(JSON.stringify({ error: "invalid_auth", channel: v.reference }))),
+  "wrapped/number-as-cause": (v) => Promise.reject(new Error(`could not sync customer ${v.id}`, { cause: new RangeError("7") })),
 };
 
 const rows = (await readFile("values.tsv", "utf8"))

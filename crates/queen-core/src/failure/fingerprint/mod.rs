@@ -122,12 +122,17 @@ fn drop_repeated_item(out: &mut String) {
 /// Returns the fingerprint of a failure: a hash of its normalized text, its code, the name of its job, and the names
 /// and status codes in its text, as 32 hexadecimal digits.
 pub fn fingerprint(text: &str, code: &str, job: Option<&str>) -> String {
-    let mut input = normalize(&values::replace(text));
+    let is_request = names::is_failed_request(text);
+    let without_values = |text| match values::replace(text) {
+        replaced if is_request => normalize(&values::shorten_paths(&replaced)),
+        replaced => normalize(&replaced),
+    };
+    let mut input = without_values(text);
     // The cause of a long text lies beyond the normalized part.
     if input.len() + char::MAX_LEN_UTF8 >= MAX_NORMALIZED_BYTES
         && let Some((_, causes)) = text.split_once(CAUSED_BY)
     {
-        input.push_str(&normalize(&values::replace(causes)));
+        input.push_str(&without_values(causes));
     }
     for part in [code].into_iter().chain(job) {
         input.extend(["\0", part]);

@@ -63,6 +63,21 @@ fn one_cause_has_one_fingerprint() {
         ("ValidationError: ['User {} is blocked']", &["ada", "grace"]),
         ("bad country {\"code\": \"{}\"}", &["DE", "FR", "de"]),
         ("KeyError: '{}'", &["EUR", "alice"]),
+        ("KeyError: (7, '{}')", &["EUR", "alice"]),
+        ("parse error: '{}'", &["ada", "grace"]),
+        ("LookupError: ({}, 'no such order')", &["7", "4711"]),
+        (
+            "IntegrityError: (1062, {})",
+            &[r#""Duplicate entry 'ada' for key 'name'""#, r#"'Duplicate entry \'a"b\' for key \'name\''"#],
+        ),
+        ("refused: {\"error\": \"no order {}\"}", &["'ada'", "'grace'"]),
+        (
+            "503 Server Error: Service Unavailable for url: https://shop.example/api/v1/users{}",
+            &["/ada", "/grace/", "/7", "/ada/repos", "/ada99/repos", "?name=ada", "/?name=ada", "/[REDACTED]/repos"],
+        ),
+        ("Max retries exceeded with url: /users/{} (Caused by", &["ada", "grace", "7"]),
+        ("GET /users/{}: status code 503.", &["ada", "grace", "7"]),
+        ("error sending request for url (http://billing/users/{})", &["ada", "grace", "7"]),
     ] {
         for value in values {
             assert_eq!(of(&form.replace("{}", value)), of(&form.replace("{}", values[0])), "{form} with {value}");
@@ -98,6 +113,19 @@ fn two_causes_have_two_fingerprints() {
         ("'NoneType' object has no attribute '{}'", "sku", "price"),
         (&format!("{}\ncaused by: {{}}", "long ".repeat(1000)), "refused", "timed out"),
         ("missing field `{}` at line 1", "sku", "price"),
+        ("Exception: ({})", "1213, 'Deadlock found'", "2006, 'The server has gone away'"),
+        ("(pymysql.err.OperationalError) (1146, \"Table 'a' {}\")", "doesn't exist", "is full"),
+        ("refused: {\"ok\": false, \"error\": \"{}\"}", "ratelimited", "invalid_auth"),
+        ("RuntimeError: {'ok': False, 'error': '{}'}", "ratelimited", "channel_not_found"),
+        ("RuntimeError: {'error': {'code': '{}'}}", "card_declined", "rate_limit_exceeded"),
+        ("refused: { error: '{}' }", "ratelimited", "invalid_auth"),
+        (r#"Refused("{\"error\":\"{}\"}")"#, "ratelimited", "invalid_auth"),
+        ("NameError: name '{}' is not defined", "prise", "totl"),
+        ("TypeError: send() got an unexpected keyword argument '{}'", "cc", "bcc"),
+        ("ClientResponseError: {}, message='', url='http://shop/users/ada'", "404", "503"),
+        ("503 Service Unavailable for https://shop.example/api/v1/{}/ada", "users", "groups"),
+        ("503 Service Unavailable for https://{}/users/ada", "billing", "search"),
+        ("status code 500: cannot load /srv/shop/{}.py", "prices", "taxes"),
     ] {
         assert_ne!(of(&form.replace("{}", one)), of(&form.replace("{}", other)), "{form}");
     }
@@ -121,7 +149,7 @@ fn an_ordinary_text_keeps_its_fingerprint() {
 
 proptest! {
     #[test]
-    fn no_text_makes_a_fingerprint_panic(text in r#"(\[REDACTED\]|://|\)=\(|[ ,.:/\\@?#'"\[\]()a7\u{fc}\u{4e2d}-]){0,40}"#) {
+    fn no_text_makes_a_fingerprint_panic(text in r#"(HTTP 503 |/api|\[REDACTED\]|://|\)=\(|[ ,.:/\\@?#'"\[\]()a7\u{fc}\u{4e2d}-]){0,40}"#) {
         prop_assert_eq!(fingerprint(&text, "", None).len(), 32);
     }
 

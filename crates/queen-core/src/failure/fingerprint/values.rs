@@ -14,12 +14,19 @@ const PROGRAM_FILES: [&str; 12] = ["conf", "go", "jar", "js", "mjs", "pem", "py"
 
 type Replacement = fn(&Captures<'_>) -> String;
 
-/// A later pattern sees the digits that the earlier ones have written.
-static VALUES: LazyLock<[(Regex, Replacement); 7]> = LazyLock::new(|| {
-    let (local, label) = (format!("[{ALPHANUMERIC}_.+%-]+"), format!("[{ALPHANUMERIC}-]+"));
+/// A URL without its scheme, or a path. The groups are the host and the query.
+static PATH: LazyLock<Regex> = LazyLock::new(|| {
     let (segment, query) = (format!("[{ALPHANUMERIC}_.~%+@=-]*"), format!("[{ALPHANUMERIC}_.~%+@=&:,/-]*"));
     // The end of a file's name, as in `contract final.pdf`.
     let spaced = format!(r"(?: [{ALPHANUMERIC}_-]+\.[a-z]{{2,4}}(?-u:\b))");
+    compile(&format!(
+        r"(?:(://[{ALPHANUMERIC}_.:-]*)(?:/{segment})*|{segment}(?:[/\\]{segment})+{spaced}?)(\?{query})?"
+    ))
+});
+
+/// A later pattern sees the digits that the earlier ones have written.
+static VALUES: LazyLock<[(Regex, Replacement); 7]> = LazyLock::new(|| {
+    let (local, label) = (format!("[{ALPHANUMERIC}_.+%-]+"), format!("[{ALPHANUMERIC}-]+"));
     let values: [(&str, Replacement); 7] = [
         // Whether an id or a file's name is masked depends on its characters. In a URL, the host follows the mask.
         (&format!(r"(://)?{}(?:([A-Za-z])|\.[a-z]{{2,4}}(?-u:\b))?", regex::escape(REDACTED)), |found| {
@@ -45,12 +52,7 @@ static VALUES: LazyLock<[(Regex, Replacement); 7]> = LazyLock::new(|| {
             let is_random = (found[1].len().div_ceil(3)..found[1].len()).contains(&capitals);
             if is_random { "0" } else { &found[0] }.to_owned()
         }),
-        (
-            &format!(
-                r"(?:(://[{ALPHANUMERIC}_.:-]*)(?:/{segment})*|{segment}(?:[/\\]{segment})+{spaced}?)(\?{query})?"
-            ),
-            path,
-        ),
+        (PATH.as_str(), path),
         // The sign of a number.
         (r"(^|[ \t\n(\[=:,])[+-]([0-9])", |found| format!("{}{}", &found[1], &found[2])),
     ];
@@ -63,6 +65,30 @@ pub fn replace(text: &str) -> Cow<'_, str> {
         match pattern.replace_all(&text, |found: &Captures<'_>| set_apart(replacement(found), found, &text)) {
             Cow::Owned(replaced) => Cow::Owned(replaced),
             Cow::Borrowed(_) => text,
+        }
+    })
+}
+
+/// Returns the text of a failed request with a digit for all that follows the first name of a path. The status or the
+/// failed connection is the cause, and the rest of the path can be a value without a digit, as in `/users/ada`.
+pub fn shorten_paths(text: &str) -> Cow<'_, str> {
+    PATH.replace_all(text, |found: &Captures<'_>| {
+        let whole = found[0].trim_end_matches(['.', ':', ',']);
+        let (host, query) = (found.get(1).map_or(0, |host| host.len()), found.get(2).map_or(0, |query| query.len()));
+        let path = &found[0][host..found[0].len() - query];
+        if (host == 0 && !path.starts_with('/')) || is_program_file(path) {
+            return found[0].to_owned();
+        }
+        let mut kept = host;
+        for segment in path.split('/').skip(1) {
+            kept += 1 + segment.len();
+            if !is_prefix(segment) {
+                break;
+            }
+        }
+        match whole.get(kept..) {
+            None | Some("" | "/") => found[0].to_owned(),
+            Some(_) => format!("{}/0{}", whole[..kept].trim_end_matches('/'), &found[0][whole.len()..]),
         }
     })
 }
@@ -100,23 +126,29 @@ fn path(found: &Captures<'_>) -> String {
         kept.extend([start, "/"]);
         for segment in segments.take_while(|segment| !varies(segment)) {
             kept.extend([segment, "/"]);
-            if segment != "api" && !is_version(segment) {
+            if !is_prefix(segment) {
                 break;
             }
         }
     }
     kept.push('0');
     let last = path.trim_end_matches('.').rsplit(['/', '\\']).next().unwrap_or_default();
-    let is_name = match last.rsplit_once('.') {
-        Some((_, extension)) => PROGRAM_FILES.contains(&extension),
-        None => found.get(1).is_some() && !last.is_empty(),
-    };
+    let is_name = if last.contains('.') { is_program_file(last) } else { found.get(1).is_some() && !last.is_empty() };
     if is_name && !varies(last) && !kept.ends_with(&format!("/{last}/0")) {
         kept.extend(["/", last]);
     }
     // The last character can end the sentence, or begin the next part of the text.
     let end = &found[0][found[0].trim_end_matches(['.', ':', ',']).len()..];
     kept + end
+}
+
+fn is_program_file(path: &str) -> bool {
+    path.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, extension)| PROGRAM_FILES.contains(&extension))
+}
+
+/// Such segments come before the first name of a path.
+fn is_prefix(segment: &str) -> bool {
+    segment == "api" || is_version(segment)
 }
 
 fn is_version(segment: &str) -> bool {
