@@ -8758,7 +8758,8 @@ REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM 
 
 -- Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
 --
--- The job waits while queen.has_handler knows another worker for it, and until `wait` after its first refusal. Its delivery does not count
+-- The job waits until `wait` after its first refusal, and also while another worker may be able to run it. For an unknown type, that is one which
+-- queen.has_handler knows. For arguments that do not fit, it is one that has started later, unless it lacks the type. The delivery does not count
 -- towards the rate limit. The worker settles the job afterwards, so that it can first report a dead letter.
 --
 -- Arguments:

@@ -93,7 +93,10 @@ pub fn refuse_job(call: &Call, args: RefuseArguments<'_>) -> Result<Datum> {
     let wait = args.wait.map(|wait| wait.after(now).saturating_since(now).max(Micros::ZERO));
     let refusal = Refusal { lease: args.lease_id, worker: args.worker, job_type: args.job_type, wait };
     let leased = lease::find_message(&tables, settings::tenant()?, args.lease_id, args.transaction_id)?;
-    let pause = leased.map_or(Some(Micros::ZERO), |(rows, offset)| refusal.judge(&rows.consumer(&tables), offset));
+    let pause = match leased {
+        Some((rows, offset)) => refusal.judge(&rows.consumer(&tables), offset)?,
+        None => Some(Micros::ZERO),
+    };
     Ok(call.value(pause.map_or(Value::Null, seconds)))
 }
 

@@ -1,13 +1,17 @@
 //! Judges a job that a worker cannot run. [`queen_core::jobs::refusal`] has the rule.
 
 use crate::broker::position::Consumer;
+use crate::broker::storage::encryption::Opener;
+use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
 use crate::tables::settle::refused_job;
-use crate::tables::workers::worker_report;
+use crate::tables::storage::segment;
+use crate::tables::workers::worker_report::{self, Able};
 use queen_core::defaults::UNKNOWN_JOBS_WAIT;
+use queen_core::events::type_of;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
 use queen_core::types::{LeaseId, Micros, Offset, TenantId};
@@ -21,10 +25,40 @@ pub fn has_handler(
     job_type: &str,
     asking: Option<&str>,
 ) -> bool {
+    let workers = readers(tables, tenant, queue, group, asking);
+    workers.iter().any(|worker| Some(&*worker.name) != asking && worker.handles(job_type))
+}
+
+/// Returns the able workers of a group, as far as the asking one can have heard of them.
+fn readers(tables: &Tables, tenant: TenantId, queue: &str, group: &str, asking: Option<&str>) -> Vec<Able> {
     let own_reports = asking.and_then(|name| worker_report::times(tables, tenant, name, group));
-    worker_report::able(tables, tenant, claims::heard_since(own_reports, clock::now()))
-        .iter()
-        .any(|worker| Some(&*worker.name) != asking && worker.reads(queue, group) && worker.handles(job_type))
+    let mut workers = worker_report::able(tables, tenant, claims::heard_since(own_reports, clock::now()));
+    workers.retain(|worker| worker.reads(queue, group));
+    workers
+}
+
+/// Returns whether a worker that has started after the asking one may have code for the arguments of this job.
+fn has_newer_worker(consumer: &Consumer<'_>, offset: Offset, asking: Option<&str>) -> Result<bool> {
+    let Consumer { tables, queue, group, .. } = *consumer;
+    let workers = readers(tables, queue.tenant, &queue.name, &group.name, asking);
+    let Some(own) = workers.iter().find(|worker| Some(&*worker.name) == asking) else { return Ok(false) };
+    let mut newer = workers.iter().filter(|worker| worker.started_at > own.started_at).peekable();
+    if newer.peek().is_none() {
+        return Ok(false);
+    }
+    // A worker that lacks the type gives the job back for the asking one, so the two would wait for each other. If the
+    // asking one has not reported the type either, then such workers look up their jobs by name.
+    let job_type = type_of_message(consumer, offset)?.filter(|job_type| own.handles(job_type));
+    Ok(newer.any(|worker| job_type.as_ref().is_none_or(|job_type| worker.handles(job_type))))
+}
+
+fn type_of_message(consumer: &Consumer<'_>, offset: Offset) -> Result<Option<String>> {
+    let Some(stored) = segment::holding(consumer.tables, consumer.partition.pid, offset) else { return Ok(None) };
+    let frame = stored.frame(offset)?;
+    let frame = frame.as_frame();
+    let (payload, _) = Opener::new().open_for_list(frame.payload, frame.encrypted);
+    let headers = frame.headers.and_then(|raw| str::from_utf8(raw).ok());
+    Ok(type_of(&payload, headers, &consumer.group.own_options().type_at))
 }
 
 pub struct Refusal<'a> {
@@ -37,7 +71,7 @@ pub struct Refusal<'a> {
 
 impl Refusal<'_> {
     /// Returns the pause of a leased job, or `None` if it becomes a dead letter.
-    pub fn judge(&self, consumer: &Consumer<'_>, offset: Offset) -> Option<Micros> {
+    pub fn judge(&self, consumer: &Consumer<'_>, offset: Offset) -> Result<Option<Micros>> {
         let Consumer { tables, queue, group, .. } = *consumer;
         let noted = refused_job::add(tables, consumer.ids(), offset, self.lease);
         if !noted.is_repeated
@@ -46,13 +80,12 @@ impl Refusal<'_> {
             rate_window::refund(tables, group.gid, limit, popped_at);
             transaction::wake_some_consumers(queue.qid, 1);
         }
-        let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);
+        let has_other_handler = match self.job_type {
+            Some(job_type) => has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker),
+            None => has_newer_worker(consumer, offset, self.worker)?,
+        };
         let wait = self.wait.unwrap_or(UNKNOWN_JOBS_WAIT);
-        refusal::pause(
-            wait,
-            clock::now() - noted.first_at,
-            self.job_type.is_some_and(is_known),
-            refusal::number_of(consumer.partition.pid, offset),
-        )
+        let number = refusal::number_of(consumer.partition.pid, offset);
+        Ok(refusal::pause(wait, clock::now() - noted.first_at, has_other_handler, number))
     }
 }

@@ -108,6 +108,8 @@ pub fn replace(tables: &Tables, tenant: TenantId, name: &str, group: &str, queue
 /// A worker that is alive, and has a slot that is not stuck.
 pub struct Able {
     pub name: String,
+    /// Its first report since its last silence.
+    pub started_at: Timestamp,
     group: String,
     queues: String,
     pub job_types: JobTypes,
@@ -171,6 +173,7 @@ pub fn able(tables: &Tables, tenant: TenantId, heard_since: Timestamp) -> Vec<Ab
             let is_stuck = row.get(CONCURRENCY).is_some_and(|slots| slots > 0 && row.get(STUCK) >= slots);
             let able = (!stored.is_stopped && !is_stuck).then(|| Able {
                 name: worker.0.clone(),
+                started_at: stored.started_at,
                 group: worker.1.clone(),
                 queues: row.get(QUEUES).to_owned(),
                 job_types: JobTypes(row.get(JOB_TYPES).to_vec()),

@@ -42,6 +42,45 @@ async fn the_wait_begins_at_the_first_refusal_by_any_worker_and_costs_no_rate() 
     assert_eq!(db.pop(POP).await.ids, "");
 }
 
+#[queen_tests::on_both_engines]
+async fn a_job_whose_arguments_do_not_fit_waits_while_a_worker_that_started_later_lives() {
+    let (db, clock) = Db::with_clock().await;
+    db.configure("q", "{}").await;
+    db.run(r#"SELECT queen.push('q', '{"job_type": "refund", "payload": {"cents": 500}}')"#).await;
+    let report = async |worker: &str, group: &str, queue: &str, details: &str| {
+        clock.advance(Duration::from_secs(1));
+        db.run(&format!("SELECT queen.report_worker('{worker}', '{group}', '{{{queue}}}', '{{{details}}}')")).await;
+    };
+    let (refund, fax) = (r#""jobTypes": ["refund"]"#, r#""jobTypes": ["fax"]"#);
+    let is_buried_by = async |worker: &str| refuse(&db, &format!("'{worker}', NULL, '1 s'")).await == "~";
+    assert!(!is_buried_by("old").await, "the wait has just begun");
+    report("oldest", "g", "q", refund).await;
+    report("old", "g", "q", refund).await;
+    assert!(is_buried_by("old").await, "an earlier worker has no newer code");
+
+    report("of another group", "h", "q", refund).await;
+    report("of another queue", "g", "r", refund).await;
+    report("of another service", "g", "q", fax).await;
+    assert!(is_buried_by("old").await, "none of these would take the job");
+
+    report("new", "g", "q", refund).await;
+    assert!(!is_buried_by("old").await);
+    assert!(is_buried_by("new").await, "the newest worker ends the wait");
+    assert_eq!(refuse(&db, "'old', NULL, '0'").await, "~");
+    report("new", "g", "q", r#""stopped": true"#).await;
+    assert!(is_buried_by("old").await, "after a rollback");
+
+    // Workers that look up their jobs by name report no types.
+    report("old lookup", "g", "q", "").await;
+    report("new lookup", "g", "q", "").await;
+    assert!(!is_buried_by("old lookup").await);
+    clock.advance(Duration::from_secs(20));
+    report("old lookup", "g", "q", "").await;
+    clock.advance(Duration::from_secs(20));
+    report("old lookup", "g", "q", "").await;
+    assert!(is_buried_by("old lookup").await, "the new worker was killed");
+}
+
 #[tokio::test]
 async fn the_setup_is_what_a_declaration_would_give() {
     let db = Db::new().await;
