@@ -1,8 +1,10 @@
 // The stored error has its innermost cause: see crates/queen-jobs/vectors/README.md. This needs no database.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { DrizzleQueryError } from "drizzle-orm/errors";
 import { Deferred, Fatal, JobError } from "../dist/errors.js";
 import { Retry } from "../dist/retry.js";
@@ -80,6 +82,21 @@ test("the cause of Drizzle's error comes before the parameters, which the broker
   const refused = failed(new AggregateError([new Error("connect ECONNREFUSED")]));
   assert.equal(stored(refused), `Error: connect ECONNREFUSED\n${statement}`);
   assert.equal(wrapped(refused), "no rate\ncaused by: Error: connect ECONNREFUSED");
+});
+
+test("a cause that Drizzle's statement has only within a word is stored", () => {
+  const error = new DrizzleQueryError("select 1 from account", [], new Error("count"));
+  assert.match(stored(error), /^Error: count\nFailed query/);
+});
+
+test("an error from a worker thread keeps its cause, whether it is thrown or posted", async () => {
+  const failing = `const fail = (depth) => { if (depth) fail(depth - 1); throw new RangeError("refused"); };
+    let error; try { fail(12); } catch (cause) { error = new Error("no connection", { cause }); }`;
+  const ends = { error: "throw error", message: "require('node:worker_threads').parentPort.postMessage(error)" };
+  for (const [event, end] of Object.entries(ends)) {
+    const [error] = await once(new Worker(`${failing}; ${end}`, { eval: true }), event);
+    assert.equal(wrapped(error), "no rate\ncaused by: RangeError: refused", event);
+  }
 });
 
 test("an AggregateError that is thrown itself does not repeat its errors", () => {

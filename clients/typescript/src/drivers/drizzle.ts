@@ -52,14 +52,14 @@ const STATEMENT = "Failed query: ";
 const PARAMETERS = "\nparams: ";
 
 /** Drizzle's message has only the statement. The cause goes before it, where no mask and no limit of length removes it. */
-export function beforeStatement(message: string, cause: unknown): string {
-  if (typeof cause !== "string" || message.includes(cause)) return message;
+export function beforeStatement(message: string, cause: string): string {
   return message.replace(STATEMENT, () => `${cause}\n${STATEMENT}`);
 }
 
 /** Returns the text of Drizzle's error with that of the driver, which the log needs too. Other texts stay. */
 export function withDriverMessage(message: string, error: Foreign): string {
-  return message.includes(STATEMENT) ? beforeStatement(message, error?.cause?.message) : message;
+  const cause = message.includes(STATEMENT) ? error?.cause?.message : undefined;
+  return typeof cause === "string" && !message.includes(cause) ? beforeStatement(message, cause) : message;
 }
 
 /** Drizzle ends the message of a failed statement with its parameters, which often come from the payload. */

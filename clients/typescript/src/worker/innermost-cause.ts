@@ -12,6 +12,9 @@ const MAX_CAUSES = 3;
 /** The most characters of a cause that the worker sends. The broker keeps fewer. */
 const MAX_CAUSE_LENGTH = 16_384;
 
+const STARTS_IN_WORD = /^[\p{L}\p{N}_]/u;
+const ENDS_IN_WORD = /[\p{L}\p{N}_]$/u;
+
 export interface Cause {
   name: string;
   message: string;
@@ -30,7 +33,8 @@ export function missingCauses(text: string, thrown: unknown): Cause[] {
     for (const error of innermost(thrown as Error, new Set([thrown]), MAX_DEPTH)) {
       if (error === thrown) continue;
       const cause = { name: String(error.name), message: masked(messageOf(error)).trim().slice(0, MAX_CAUSE_LENGTH) };
-      if (known.includes(cause.message || cause.name)) continue;
+      const isRepeated = causes.some((other) => lineOf(other) === lineOf(cause));
+      if (isRepeated || hasWords(known, cause.message || cause.name)) continue;
       known += lineOf(cause);
       if (causes.push(cause) === MAX_CAUSES) break;
     }
@@ -38,6 +42,19 @@ export function missingCauses(text: string, thrown: unknown): Cause[] {
     // A getter of the user has failed, which must not change the result of the attempt.
   }
   return causes;
+}
+
+/** Returns whether a text has a cause as whole words. One without a letter, such as an id, can be there by chance. */
+function hasWords(text: string, cause: string): boolean {
+  if (!/\p{L}/u.test(cause)) return false;
+  const [opensWord, closesWord] = [STARTS_IN_WORD.test(cause), ENDS_IN_WORD.test(cause)];
+  for (let start = text.indexOf(cause); start >= 0; start = text.indexOf(cause, start + 1)) {
+    const end = start + cause.length;
+    // A letter can take two code units.
+    const [before, after] = [text.slice(Math.max(0, start - 2), start), text.slice(end, end + 2)];
+    if (!(opensWord && ENDS_IN_WORD.test(before)) && !(closesWord && STARTS_IN_WORD.test(after))) return true;
+  }
+  return false;
 }
 
 /** Returns the error that the broker stores. It masks all that follows Drizzle's parameters, so there the causes come first. */
