@@ -2,7 +2,7 @@
 
 import { knownOptions } from "./common/input.js";
 import { aborted, within } from "./common/waiting.js";
-import { warnOfDuplicateSubscribers } from "./events/duplicate-subscribers.js";
+import { claimEvents } from "./events/duplicate-subscribers.js";
 import { Connection } from "./worker/connection/connection.js";
 import { Servers } from "./worker/connection/servers.js";
 import { newWorkerName, sendHeartbeats } from "./worker/heartbeat.js";
@@ -78,8 +78,11 @@ export class Worker {
     const connection = new Connection(servers, settings.lease);
     const name = newWorkerName();
     const schedulesAndRates = new SchedulesAndRates(connection, settings, name);
-    const forgetSubscriber = settings.events && warnOfDuplicateSubscribers(settings);
+    let forgetSubscriber: (() => void) | undefined;
     try {
+      forgetSubscriber = settings.events && claimEvents(settings, servers.identity);
+      // Its successor may start while it ends its last events.
+      if (forgetSubscriber) void aborted(stop.signal).then(forgetSubscriber);
       const starting = declareAtStart(connection, settings, schedulesAndRates, stop.signal);
       const givingUp = aborted(stop.signal).then(async () =>
         (await within(LAST_STATEMENT_TIME, starting)) ? starting : undefined,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { publish, Subscriber } from "queen-jobs";
 import { capture, deliver } from "queen-jobs/testing";
-import { column, inTransaction, newQueue, pool, url } from "./support.js";
+import { column, inTransaction, newQueue, pool, subscribeUntil, url } from "./support.js";
 
 test("captured events reach the handlers that the broker would choose", async () => {
   const queue = newQueue();
@@ -27,6 +27,19 @@ test("captured events reach the handlers that the broker would choose", async ()
   await publishAll();
   await subscriber.run(url, { signal: new AbortController().signal });
   assert.deepEqual([seen.length, seen], [4, delivered]);
+});
+
+test("a subscriber is refused if it would take events from another handler of its group", async () => {
+  const [queue, handler] = [newQueue(), () => {}];
+  const subscriber = (group: string, type: string, handle = () => {}) =>
+    new Subscriber({ queue, group, untilEmpty: true }).on(type, handle);
+  const run = (one: Subscriber) => one.run(url, { signal: new AbortController().signal });
+  await subscribeUntil(new Subscriber({ queue, group: "g" }).on("a", handler), async () => {
+    for (const type of ["a", "*"]) await assert.rejects(run(subscriber("g", type)), /a group of its own/);
+    for (const healthy of [subscriber("g", "a", handler), subscriber("g", "b"), subscriber("h", "a")]) await run(healthy);
+    return true;
+  });
+  await run(subscriber("g", "a"));
 });
 
 test("limits are stored with the group, and mistakes are named", async () => {

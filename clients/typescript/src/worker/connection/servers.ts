@@ -53,6 +53,11 @@ export class Servers {
     }));
   }
 
+  /** The same for all workers that name the same servers and database. */
+  get identity(): string {
+    return JSON.stringify(this.#configs.map(({ host, port, database }) => `${host} ${port} ${database}`).sort());
+  }
+
   inOrder(): ClientConfig[] {
     return this.#configs;
   }
