@@ -25,18 +25,18 @@ export interface Context {
    */
   readonly signal: AbortSignal;
   /**
-   * Aborts with `signal`, but also as soon as the worker begins to stop. A function that then throws its reason gives
-   * the job back without a failed attempt. One that returns has completed the job.
+   * Aborts with `signal`, but also as soon as the worker begins to stop. If a function has taken it from its context, and
+   * then returns or throws its reason, the job is given back without a failed attempt. A committed `complete` stays.
    */
   readonly stopping: AbortSignal;
   /**
    * Completes the job in your transaction, so that both are committed together. Without a commit, the job runs again.
-   * Throws a `LeaseLostError` if another worker may run the job, or if it was cancelled.
+   * Throws a `LeaseLostError` if another worker may run the job, or if it was cancelled, and an error after the `timeout`.
    */
   readonly complete: (transaction: Database) => Promise<void>;
   /**
    * Returns whether no committed transaction has called this for the job in this consumer group before. Returns false
-   * also if a person replays a job that was done.
+   * also if a person replays a job that was done. Outside a transaction, it throws a `TypeError`.
    */
   readonly firstTime: (transaction: Database) => Promise<boolean>;
 }

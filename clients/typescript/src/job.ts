@@ -10,9 +10,10 @@ import { body, jobId, partitionOf, priority, pushArguments, storeOf, withHooks }
 import type { FlowOptions } from "./producer/flow.js";
 import { type JobResult, type JobState, resultOf, untilEnded } from "./producer/result.js";
 import { Retry, type RetryOptions } from "./retry.js";
-import { encode } from "./values/encode.js";
+import { checkPayload } from "./values/arguments.js";
+import { encodePayload } from "./values/encode.js";
 import { type Key, keyText } from "./values/keys.js";
-import { type Schema, standardSchema, validateAtOnce } from "./values/schema.js";
+import { type Schema, standardSchema } from "./values/schema.js";
 
 const DEFAULT_TIMEOUT: Duration = "1h";
 
@@ -142,11 +143,9 @@ export class Job<Input, Output = Input, Result = unknown> {
    */
   async enqueueMany(database: Database, payloads: readonly Input[], options: ManyOptions<Input> = {}): Promise<string[]> {
     if (!Array.isArray(payloads)) throw new TypeError("`enqueueMany` needs an array of payloads");
-    const { unique, uniquePerJob, transactionId }: Omit<EnqueueOptions, "key"> = options ?? {};
-    if (unique !== undefined || uniquePerJob !== undefined || transactionId !== undefined) {
-      throw new TypeError(
-        "with `unique`, `uniquePerJob` or `transactionId`, only one of the jobs would be stored; use `enqueue`",
-      );
+    const { uniquePerJob, transactionId }: Omit<EnqueueOptions, "key"> = options ?? {};
+    if (uniquePerJob !== undefined || transactionId !== undefined) {
+      throw new TypeError("with `uniquePerJob` or `transactionId`, only one of the jobs would be stored; use `enqueue`");
     }
     if (typeof options?.key !== "function") return submit(this, database, payloads, options as EnqueueOptions, push);
     const { key: keyOf, ...rest } = options;
@@ -249,22 +248,17 @@ async function submit<Sent extends string | string[]>(
 ): Promise<Sent> {
   const store = storeOf(database);
   const named = pushArguments(job, options);
-  const texts = [...payloads].map(encodePayload);
+  const given = [...payloads];
+  const texts = given.map(encodePayload);
   if (job.schema) {
-    for (const json of texts) {
-      // The schema sees what the worker will see.
-      const output = validateAtOnce(job.name, job.schema, JSON.parse(json));
+    for (const [index, json] of texts.entries()) {
+      const output = checkPayload(job.name, job.schema, given[index], json);
       // If the caller does not await this call, any pause lets the transaction end before the statement is sent.
       if (output instanceof Promise) await output;
     }
   }
   const bodies = texts.map((json) => body(job, json, options));
   return withHooks({ job, bodies, named, options }, (batch) => send(store, batch));
-}
-
-/** A job without a payload has an empty object, which the workers of other languages can read. */
-export function encodePayload(payload: unknown): string {
-  return payload === undefined ? "{}" : encode("payload", payload);
 }
 
 function groupOf(what: string, options: GroupOption): string | undefined {

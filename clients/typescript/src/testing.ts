@@ -4,19 +4,22 @@ import { randomUUID } from "node:crypto";
 import { count, isObject, knownOptions } from "./common/input.js";
 import type { Database } from "./drivers/database.js";
 import { savepointsOf } from "./drivers/transactions.js";
+import { Fatal } from "./errors.js";
 import type { Subscriber } from "./events/subscriber.js";
-import { type AnyJob, encodePayload, type Job } from "./job.js";
+import type { AnyJob, Job } from "./job.js";
 import { runWithoutBroker } from "./once/handler.js";
 import { recorders, type Store } from "./producer/enqueue.js";
 import { type FlowCounts, type JobResult, resultOf } from "./producer/result.js";
 import { type CapturedEvent, type Entry, isPending, type RecordedOptions, Recorder } from "./testing/recorder.js";
+import { argumentsOf, checkPayload } from "./values/arguments.js";
 import { readerWithoutWorker } from "./values/decode.js";
-import { encode } from "./values/encode.js";
+import { encode, encodePayload } from "./values/encode.js";
 import { DEFAULT_PARTITION, type Key } from "./values/keys.js";
 import { returnedOf } from "./values/returned.js";
 import { validate } from "./values/schema.js";
 import { Attempt, Control } from "./worker/attempt-context.js";
 import { ALL_TYPES, type Envelope } from "./worker/message.js";
+import { afterError } from "./worker/settlement.js";
 
 export type { CapturedEvent };
 
@@ -30,15 +33,16 @@ export interface Captured<Input = unknown> {
 }
 
 export interface CapturedJobs {
-  /** Returns the jobs of a type that have neither run nor been cancelled. */
+  /** Returns the jobs of a type that wait for their first run, or for another one. */
   of<Input, Output>(job: Job<Input, Output>): Captured<Input>[];
   /**
    * Runs each job once, in the order of `enqueue` and whatever its delay, including those that the functions enqueue.
    * The last job of a sealed flow runs after its members, but by default not if one was cancelled.
-   * Throws what a function throws. Pass the results of `handle` for jobs that were enqueued without a function.
+   * Throws what a function throws. As with a worker, its job then waits for the next call, unless it is a dead letter.
+   * Pass the results of `handle` for jobs that were enqueued without a function.
    */
   run(...handled: AnyJob[]): Promise<void>;
-  /** Returns the result and the progress of a job. Times and errors are not recorded. */
+  /** Returns the result and the progress of a job. Times are not recorded. */
   result<Input, Output, Result>(job: Job<Input, Output, Result>, id: string): JobResult<Result>;
 }
 
@@ -95,18 +99,28 @@ async function runEntry(store: Recorder, entry: Entry, handled: AnyJob[], contro
   control.onProgress = (json) => {
     row.progressJson = json;
   };
+  const attempt = entry.failures + 1;
+  const given = { id, attempt, deferrals: entry.deferrals, correlationId: options.correlationId, headers };
+  const json = JSON.stringify(payload);
+  // A worker leaves a job to other code if it lacks its function, or if the payload does not fit. That uses no attempt.
+  const handler = handlerOf(job);
+  const before = entry.state;
   entry.state = "running";
+  const input = await inputOf(job, json).catch((error) => {
+    entry.state = before;
+    throw error;
+  });
   try {
-    const value = await call(job, { id, payload, attempt: 1, correlationId: options.correlationId, headers }, control);
+    const value = await handler(input, contextOf(job, json, given, control));
     entry.state = "done";
     if (!job.keepResult) return;
     const returned = control.returned ?? returnedOf(value);
     const isCommitted = control.returned !== undefined || control.isInsideOnce;
     if ("jobResult" in returned) row.valueJson = JSON.stringify(returned.jobResult);
     else if (isCommitted || !store.needsResult(entry)) row.resultError = returned.jobResultError;
-    else throw new Error(`the flow of the job ${id} needs its result: ${returned.jobResultError}`);
+    else throw new Fatal(`the flow of the job ${id} needs its result: ${returned.jobResultError}`);
   } catch (error) {
-    entry.state = "waiting";
+    store.settle(entry, afterError(error, attempt, job.retry));
     throw error;
   }
 }
@@ -124,7 +138,6 @@ export async function runJob<Input, Output, Result = unknown>(
   const { attempt = 1, headers, flowId, flowCounts, scheduledFor, transaction } = options;
   const given = {
     id: randomUUID(),
-    payload,
     scheduledFor,
     attempt: count("attempt", attempt),
     correlationId: undefined,
@@ -134,7 +147,9 @@ export async function runJob<Input, Output, Result = unknown>(
       ...(flowCounts && { "x-queen-flow-counts": flowCounts }),
     },
   };
-  return call(job, given, controlIn(transaction)) as Promise<Result>;
+  const [handler, json] = [handlerOf(job), encodePayload(payload)];
+  if (job.schema && payload !== null) await checkPayload(job.name, job.schema, payload, json);
+  return handler(await inputOf(job, json), contextOf(job, json, given, controlIn(transaction))) as Promise<Result>;
 }
 
 /** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is ignored. */
@@ -157,13 +172,15 @@ export async function deliver(
     id,
     name: type ?? ALL_TYPES,
     key,
-    payload: isBatch ? [event] : event,
     batch: isBatch ? [{ id, idempotencyKey: id, key, type, headers }] : undefined,
     attempt: 1,
     correlationId: undefined,
     headers,
   };
-  await call(job, given, controlIn(transaction));
+  const json = encode("payload", isBatch ? [event] : event);
+  const stored = readerWithoutWorker.parse(json, "payload");
+  const input = job.schema ? await validate(job.name, job.schema, stored) : stored;
+  await handlerOf(job)(input, contextOf(job, json, given, controlIn(transaction)));
   return true;
 }
 
@@ -188,19 +205,23 @@ function decodeHeader(value: string): string {
   }
 }
 
-async function call(
-  job: AnyJob,
-  given: Omit<Envelope, "name" | "deferrals" | "enqueuedAtMs"> & { name?: string },
-  control: Control,
-): Promise<unknown> {
-  if (!job.handler) throw new TypeError(`the job \`${job.name}\` has no function; pass the result of its \`handle\``);
-  const json = encodePayload(given.payload);
-  const stored = readerWithoutWorker.parse(json, "payload");
+function handlerOf({ name, handler }: AnyJob): NonNullable<AnyJob["handler"]> {
+  if (!handler) throw new TypeError(`the job \`${name}\` has no function; pass the result of its \`handle\``);
+  return handler;
+}
+
+async function inputOf({ name, schema }: AnyJob, json: string): Promise<unknown> {
+  const read = () => readerWithoutWorker.parse(json, "payload");
+  return schema ? argumentsOf(name, schema, read(), read) : read();
+}
+
+type Given = Omit<Envelope, "name" | "payload" | "deferrals" | "enqueuedAtMs"> & { name?: string; deferrals?: number };
+
+function contextOf(job: AnyJob, json: string, given: Given, control: Control): Attempt {
   const headers = readerWithoutWorker.parse(encode("headers", given.headers), "headers") as Envelope["headers"];
   const read = { payload: JSON.parse(json), headers, batch: given.batch?.map((event) => ({ ...event, headers })) };
-  const envelope = { name: job.name, ...given, ...read, deferrals: 0, enqueuedAtMs: Date.now() };
-  const context = new Attempt(envelope, job.queue, job.retry.attempts, control);
-  return job.handler(job.schema ? await validate(job.name, job.schema, stored) : stored, context);
+  const envelope = { name: job.name, deferrals: 0, ...given, ...read, enqueuedAtMs: Date.now() };
+  return new Attempt(envelope, job.queue, job.retry.attempts, control);
 }
 
 async function recording(store: Store, action: () => unknown): Promise<void> {

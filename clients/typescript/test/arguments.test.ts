@@ -35,11 +35,20 @@ test("values that JSON would change are refused by their place, without quoting 
     })(),
     new (class Tags extends Set {})(),
     Object.defineProperty(new (class Hidden {})(), "secret", { value: "sesame" }),
+    Object.assign([], { total: "sesame" }),
+    new (class Path extends Array {
+      toJSON() {
+        return "sesame";
+      }
+    })(),
+    Object.defineProperty({}, "toJSON", { value: () => "sesame" }),
   ];
   const others = [
     1n,
     Number.NaN,
     Infinity,
+    2 ** 53,
+    -1_767_225_600_123_000_000,
     undefined,
     Array(1),
     Symbol(),
@@ -59,6 +68,13 @@ test("undefined members, shared objects and objects of another realm are stored"
   await task.enqueue(pool, { a: undefined, b: [shared, shared], c: runInNewContext("({ d: [] })") });
   const { rows } = await pool.query("SELECT payload FROM queen.pop('tasks')");
   assert.deepEqual(rows[0].payload.payload, { b: [{}, {}], c: { d: [] } });
+});
+
+test("large doubles, and the arrays of rows that drivers return, are stored", async () => {
+  const rows = Object.defineProperty(new (class Result extends Array {})(), "count", { value: 1 });
+  const payload = [Number.MAX_SAFE_INTEGER, 2.5e18, 2 ** 80, rows];
+  await job<unknown>({ queue: "doubles", name: "task" }).enqueue(pool, payload);
+  assert.deepEqual(await column("SELECT payload -> 'payload' FROM queen.pop('doubles')"), [[...payload.slice(0, 3), []]]);
 });
 
 test("an instance with only data fields is stored as a plain object", async () => {
@@ -89,11 +105,8 @@ test("a wrong option of enqueue is a TypeError that names it", async () => {
     ],
     ...[{ at: "tomorrow" }, { at: new Date(Number.NaN) }, { deadline: 0 }, { key: 7.5 }, { key: "" }, { priority: 1 }],
     ...[
-      { unique: true },
       { uniqueUntil: "started" },
-      { unique: "a", transactionId: "b" },
       { uniquePerJob: 42 },
-      { uniquePerJob: "a", unique: "a" },
       { uniquePerJob: "a", transactionId: "b" },
       { headers: [] },
       { correlationId: 1 },
@@ -106,7 +119,7 @@ test("a wrong option of enqueue is a TypeError that names it", async () => {
     );
   }
   await assert.rejects(task.enqueue(unreached, {}, new Date() as never), TypeError);
-  for (const options of [{ unique: "a" }, { uniquePerJob: "a" }]) {
+  for (const options of [{ transactionId: "a" }, { uniquePerJob: "a" }]) {
     await assert.rejects(task.enqueueMany(unreached, [{}], options as never), refusal(/only one of the jobs/));
   }
   await assert.rejects(task.enqueueMany(unreached, {} as never), refusal(/array/));

@@ -37,6 +37,7 @@ for (const common of JSON.parse(readFileSync(FILE, "utf8"))) {
     } as const;
     const end = endOf(row.state, results[row.function as keyof typeof results], {
       goesOn: has("goes_on"),
+      wasTold: has("was_told"),
       isOrdered: has("ordered"),
       isOnce: has("once"),
       isBatch: has("batch"),

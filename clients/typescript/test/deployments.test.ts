@@ -75,15 +75,28 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual(await codes(mail.queue), ["decode_error", "decode_error", "no_handler", "no_handler"]);
   });
 
-  test("warns once of each member that a schema drops, without its value", async () => {
-    const seen: unknown[] = [];
-    const mail = job({ queue: newQueue(), name: "mail", schema: z.object({ to: z.string() }) }, (all) =>
-      seen.push(all),
+  test("leaves a job with a further argument to the code that has it, and logs no value", async () => {
+    const [queue, seen] = [newQueue(), [] as unknown[]];
+    const version = (schema: z.ZodType) => job({ queue, name: "mail", schema }, (all) => seen.push(all));
+    const [older, newer] = [version(z.object({ to: z.string() })), version(z.object({ to: z.string(), cc: z.string() }))];
+    await newer.enqueue(pool, { to: "a", cc: "sesame" });
+    const log = await withWorker({ jobs: [older] }, (lines) =>
+      until("its turn", () => seen.length || /waits for other code/.test(lines.join())),
     );
-    await job<object>({ queue: mail.queue, name: "mail" }).enqueueMany(pool, Array(3).fill({ to: "a", cc: "sesame" }));
-    const log = await withWorker({ jobs: [mail] }, () => settled(mail.queue));
-    assert.deepEqual(seen, Array(3).fill({ to: "a" }));
-    assert.deepEqual(log.match(/drops .*|sesame/g), ["drops `payload.cc`; the job runs without it"]);
+    assert.deepEqual(seen, []);
+    assert.match(log, /^(?!.*sesame).*it waits for other code: decode error: unknown field `cc`/s);
+    await pool.query("SELECT queen.run_jobs_now($1)", [{ queue }]);
+    await withWorker({ jobs: [newer] }, () => settled(queue));
+    assert.deepEqual([seen, await codes(queue)], [[{ to: "a", cc: "sesame" }], []]);
+  });
+
+  test("leaves it to the server to judge a schedule", async () => {
+    const report = job({ queue: newQueue(), name: "report" }, () => {});
+    const expressions = ["0 22-2 * * *", "0 9 * * FRI-MON", "0 9 * * * UTC+2", "CRON_TZ=Europe/Berlin 0 9 * * *"];
+    const cron = expressions.map((expression) => report.cron(expression, undefined, { name: expression }));
+    const stored = () => column("SELECT 1 FROM queen.schedules WHERE queue = $1", report.queue);
+    await withWorker({ cron }, () => until("the schedules", async () => (await stored()).length === cron.length));
+    await assert.rejects(new Worker({ cron: [report.cron("61 * * * *")] }).declare(url), /invalid cron expression/);
   });
 
   test("yields its schedule and its rate to newer code, and gets them back after a rollback", async () => {

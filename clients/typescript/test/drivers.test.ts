@@ -120,7 +120,7 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
     await transaction(async (tx) => {
       assert.deepEqual(await task.enqueueMany(tx, []), []);
       ids = await task.enqueueMany(tx, [{ n: 1 }, { n: 2 }], { delay: "1h", headers: { a: 1 } });
-      ids.push(await task.enqueue(tx, {}, { at: new Date(Date.now() + 86_400_000), unique: "one", key: "ada" }));
+      ids.push(await task.enqueue(tx, {}, { at: new Date(Date.now() + 86_400_000), uniquePerJob: "one", key: "ada" }));
     });
     await transaction(async (tx) => {
       for (const id of ids)
@@ -143,6 +143,23 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
   });
 }
 
+test("outside a transaction, firstTime throws and records nothing, with each driver", async (t) => {
+  const client = await pool.connect();
+  t.after(() => client.release());
+  const query: Database = (text, values) => pool.query(text, values);
+  const sources = [pool, client, sql, drizzle(pool), drizzleOnPostgresJs(sqlOfDrizzle), kysely, knex, query];
+  const seen: unknown[] = [];
+  const task = job({ queue: newQueue(), name: "task" }, async (_, { firstTime }) => {
+    for (const source of sources) {
+      seen.push(await firstTime(source).catch((error) => /needs an open transaction/.test(error) && "refused"));
+    }
+    await onClient(async (tx) => void seen.push(await firstTime(tx)));
+  });
+  await task.enqueue(pool);
+  await withWorker({ jobs: [task] }, () => settled(task.queue));
+  assert.deepEqual(seen, [...sources.map(() => "refused"), true]);
+});
+
 test("each call starts its statement before it returns, also if the driver waits for `then`", async () => {
   const started: boolean[] = [];
   const task = job({ queue: newQueue(), name: "task", schema: z.object({}) }, async (_, context) => {
@@ -164,7 +181,8 @@ test("each call starts its statement before it returns, also if the driver waits
         },
       }));
       started.push(answer !== undefined);
-      await ended;
+      // A pool has no transaction for `firstTime`.
+      await (call === context.firstTime ? ended.catch(() => {}) : ended);
     }
   });
   await task.enqueue(pool, {});

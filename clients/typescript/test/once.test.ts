@@ -319,21 +319,6 @@ test("if the function that names a job's first message is missing, the worker sa
   assert.equal(runs, 0);
 });
 
-test("firstTime warns outside a transaction, and if it is false in a retry", async () => {
-  for (const isInside of [true, false]) {
-    const task = job(options(), async (_, { firstTime, attempt }) => {
-      await inTransaction("COMMIT", async (tx) => {
-        await firstTime(isInside ? tx : pool);
-        if (attempt === 1) throw new Error("try again");
-      });
-    });
-    await task.enqueueMany(pool, [undefined, undefined]);
-    const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
-    const warnings = log.match(/`firstTime` (outside a transaction|is false in a retry)/g);
-    assert.equal(warnings?.length, isInside ? undefined : 2, log);
-  }
-});
-
 test("an undone completion uses an attempt, so the second one is a dead letter", async (t) => {
   let runs = 0;
   const task = job(options(), (_, { complete }) => inTransaction(++runs < 3 ? "ROLLBACK" : "COMMIT", complete));

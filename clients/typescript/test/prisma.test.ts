@@ -48,6 +48,16 @@ test("each form of once rolls a failure back, and commits the next attempt", asy
   assert.equal(log.match(/has caught the error of a statement/g)?.length, 3);
 });
 
+test("firstTime needs a transaction", async () => {
+  const seen: unknown[] = [];
+  const task = job(options(), async (_, { firstTime }) => {
+    seen.push(await firstTime(prisma).catch((error) => error.name), await prisma.$transaction(firstTime, patient));
+  });
+  await task.enqueue(prisma);
+  await withWorker({ jobs: [task] }, () => settled(task.queue));
+  assert.deepEqual(seen, ["TypeError", true]);
+});
+
 test("producers and the test helpers join a transaction", async () => {
   const task = job(options(), once(prisma, book));
   await publish(prisma, task.queue, { type: "Kept" });

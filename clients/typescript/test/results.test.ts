@@ -253,7 +253,7 @@ test("a member fails if the last job needs a result that is too large", async ()
   };
   const jobs = await capture(build);
   await assert.rejects(jobs.run(), /needs its result/);
-  assert.deepEqual([jobs.result(task, spare).outcome, jobs.result(task, needed).state], ["completed", "waiting"]);
+  assert.deepEqual([jobs.result(task, spare).outcome, jobs.result(task, needed).outcome], ["completed", "dead"]);
   await build();
   await withWorker({ jobs: [task] }, async () => {
     assert.equal((await task.wait(pool, spare, LONG)).outcome, "completed");

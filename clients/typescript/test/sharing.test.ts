@@ -214,7 +214,7 @@ test("a connection that is lost while jobs are sent again fails only the job tha
 test("unique and scheduled jobs, and members of flows, go alone", async (t) => {
   const [{ pool, sizes }, task] = [await wired(t), newJob()];
   const flow = await task.openFlow(direct, "last");
-  const keyed: EnqueueOptions[] = [{ unique: "a" }, { uniquePerJob: "b" }, { transactionId: "c" }];
+  const keyed: EnqueueOptions[] = [{ uniquePerJob: "b" }, { transactionId: "c" }];
   for (const options of [...keyed, { delay: "0s" } as const, { at: new Date() }, { flow }]) {
     await Promise.all(burst(task, pool, 3, options));
     assert.deepEqual(sizes.splice(0), ones(3), JSON.stringify(options));

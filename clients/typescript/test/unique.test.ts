@@ -23,54 +23,41 @@ for (const [where, within] of Object.entries(PLACES)) {
     assert.equal(log.mock.callCount(), 0);
   });
 
-  for (const [delay, effect] of [
-    [undefined, "was not stored"],
-    ["1h", "has replaced"],
-  ] as const) {
-    test(`${where}, a unique job that ${effect} beside another type gets one warning, without its key`, async (t) => {
-      const log = t.mock.method(console, "error", () => {});
-      const queue = newQueue();
-      const [welcome, invoice] = [job({ queue, name: "welcome" }), job({ queue, name: `invoice-${queue}` })];
-      await within(async () => {
-        for (const unique of ["sesame 1", "sesame 2"]) {
-          await welcome.enqueue(pool, undefined, { unique, delay });
-          const first = await welcome.enqueue(pool, undefined, { unique, delay });
-          const second = await invoice.enqueue(pool, undefined, { unique, delay });
-          if (!delay) assert.equal(second, first);
-          assert.equal(await invoice.state(pool, second), delay ? "scheduled" : "waiting");
-        }
-      });
-      const lines = log.mock.calls.map((call) => call.arguments.join(" "));
-      assert.equal(lines.length, 1);
-      assert.match(lines.join(), new RegExp(`^(?!.*sesame).*WARN.*${invoice.name}\` ${effect}.*uniquePerJob`));
+  test(`${where}, the option unique is refused with the name of the right one`, async () => {
+    const task = job({ queue: newQueue(), name: "task" });
+    const refusal = { name: "TypeError", message: /no option `unique`; use `uniquePerJob`/ };
+    await within(async () => {
+      // @ts-expect-error: the type names `uniquePerJob`, too.
+      await assert.rejects(task.enqueue(pool, undefined, { unique: "42" }), refusal);
+      await assert.rejects(task.enqueueMany(pool, [undefined], { unique: "42" } as never), refusal);
     });
-  }
+  });
 }
 
 test("a delayed unique job holds its key once it is due", async () => {
   const task = job<number>({ queue: newQueue(), name: "task" });
-  const id = await task.enqueue(pool, 1, { unique: "7", delay: "1ms" });
+  const id = await task.enqueue(pool, 1, { uniquePerJob: "7", delay: "1ms" });
   await until("its time", async () => {
     // The server may have no background worker.
     await pool.query("CALL queen.run_timers()");
     return !(await column("SELECT 1 FROM queen.timers WHERE queue = $1", task.queue)).length;
   });
-  assert.equal(await task.enqueue(pool, 2, { unique: "7" }), id);
+  assert.equal(await task.enqueue(pool, 2, { uniquePerJob: "7" }), id);
 });
 
 test("under capture, a delayed unique job holds its key while it runs", async () => {
   const seen: number[] = [];
   const task: Job<number> = job({ queue: "q", name: "task" }, async (n: number) => {
-    if (seen.push(n) === 1) await task.enqueue(pool, 2, { unique: "7" });
+    if (seen.push(n) === 1) await task.enqueue(pool, 2, { uniquePerJob: "7" });
   });
-  await (await capture(() => task.enqueue(pool, 1, { unique: "7", delay: "1h" }))).run();
+  await (await capture(() => task.enqueue(pool, 1, { uniquePerJob: "7", delay: "1h" }))).run();
   assert.deepEqual(seen, [1]);
 });
 
 test("a delayed job may have a key that is no transaction id", async () => {
   const task = job({ queue: newQueue(), name: "task" });
   for (const unique of ["a\u0085b", "a\nb", "a".repeat(65_536)]) {
-    await task.enqueue(pool, undefined, { unique: `${unique}${"b".repeat(512)}`, key: "ada", delay: "1h" });
+    await task.enqueue(pool, undefined, { uniquePerJob: `${unique}${"b".repeat(512)}`, key: "ada", delay: "1h" });
   }
   assert.deepEqual(await column("SELECT count(*)::int FROM queen.timers WHERE queue = $1", task.queue), [3]);
 });

@@ -71,10 +71,11 @@ test("a large integer is a string in tests without a worker, too", async () => {
     progress(given);
     return given;
   });
-  await runJob(task, given, { headers: given });
+  await assert.rejects(runJob(task, given), /`payload.id`: it is a number beyond/);
+  await runJob(task, read, { headers: given });
 
   let id = "";
-  const jobs = await capture(async () => (id = await task.enqueue(pool, given, { headers: given })));
+  const jobs = await capture(async () => (id = await task.enqueue(pool, read, { headers: given })));
   await jobs.run();
   seen.push(jobs.result(task, id).value, jobs.result(task, id).progress);
 

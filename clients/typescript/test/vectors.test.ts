@@ -7,6 +7,7 @@ import { describe, test } from "node:test";
 import { type Context, Deferred, Fatal, JobError, job, type Priority } from "queen-jobs";
 import { z } from "zod";
 import { sha256 } from "../dist/common/sha256.js";
+import { timerKey } from "../dist/producer/unique.js";
 import { type Call, Outages } from "../dist/events/outages.js";
 import { readJob } from "../dist/worker/message.js";
 import { BRIEF_WAIT, column, newQueue, pool, settled, vectors, withWorker } from "./support.js";
@@ -39,12 +40,8 @@ async function timers(queue: string): Promise<unknown[]> {
 }
 
 for (const vector of vectors<{ partition: string | null; unique: string; timer_key: string }>("timer_keys")) {
-  test(`timer key: ${vector.title}`, async () => {
-    const task = job({ queue: newQueue(), name: "task" });
-    await task.enqueue(pool, undefined, { delay: "1h", key: vector.partition ?? undefined, unique: vector.unique });
-    assert.deepEqual(await timers(task.queue), [
-      { partition: vector.partition ?? "Default", timer_key: vector.timer_key },
-    ]);
+  test(`timer key: ${vector.title}`, () => {
+    assert.equal(timerKey(vector.partition ?? "Default", vector.unique), vector.timer_key);
   });
 }
 
@@ -86,16 +83,20 @@ interface PriorityVector {
   default: Priority;
   priority: Priority | null;
   key: string | null;
-  stored: object | null;
+  stored: { partition: string; timer_key: string } | null;
 }
 
 for (const vector of vectors<PriorityVector>("priorities")) {
   test(`priority: ${vector.title}`, async () => {
     const task = job({ queue: newQueue(), name: "task", priority: vector.default });
     const chosen = { priority: vector.priority ?? undefined, key: vector.key ?? undefined };
-    const enqueued = task.enqueue(pool, undefined, { delay: "1h", unique: "sync", ...chosen });
+    const enqueued = task.enqueue(pool, undefined, { delay: "1h", uniquePerJob: "sync", ...chosen });
     await (vector.stored ? enqueued : assert.rejects(enqueued, TypeError));
-    assert.deepEqual(await timers(task.queue), vector.stored ? [vector.stored] : []);
+    const expected = (vector.stored ? [vector.stored] : []).map(({ partition, timer_key }) => {
+      assert.equal(timerKey(partition, "sync"), timer_key);
+      return { partition, timer_key: timerKey(partition, 'job:["task","sync"]') };
+    });
+    assert.deepEqual(await timers(task.queue), expected);
   });
 }
 

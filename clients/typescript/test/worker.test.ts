@@ -47,8 +47,8 @@ describe("a worker", { concurrency: 3 }, () => {
     const task = job({ queue: newQueue(), name: "task" }, (name: string) => order.push(name));
     await task.enqueueMany(pool, ["low", "low"], { priority: "low" });
     assert.equal(
-      await task.enqueue(pool, "first", { unique: "a" }),
-      await task.enqueue(pool, "second", { unique: "a" }),
+      await task.enqueue(pool, "first", { uniquePerJob: "a" }),
+      await task.enqueue(pool, "second", { uniquePerJob: "a" }),
     );
     await task.enqueue(pool, "urgent", { priority: "urgent" });
     await withWorker({ jobs: [task], concurrency: 1 }, () => settled(task.queue));
@@ -56,14 +56,13 @@ describe("a worker", { concurrency: 3 }, () => {
   });
 
   test("completes the jobs of a lease that are done, but not one that still runs", async () => {
-    const task = job(
-      { queue: newQueue(), name: "task" },
-      (isLong: boolean, { stopping }) => isLong && once(stopping, "abort"),
-    );
+    let finish = () => {};
+    const finished = new Promise<void>((resolve) => (finish = resolve));
+    const task = job({ queue: newQueue(), name: "task" }, (isLong: boolean) => isLong && finished);
     const [long = "", short = ""] = await task.enqueueMany(pool, [true, false]);
     await withWorker({ jobs: [task] }, async () => {
       await until("the short job", async () => (await task.state(pool, short)) === "done");
-      assert.equal(await task.state(pool, long), "running");
+      assert.equal(await task.state(pool, long).finally(finish), "running");
     });
     assert.equal(await task.state(pool, long), "done");
   });
@@ -86,6 +85,7 @@ describe("a worker", { concurrency: 3 }, () => {
 
   const earlyEnds: Record<string, (context: Context) => Promise<unknown>> = {
     "returns after its signal": ({ signal }) => once(signal, "abort"),
+    "returns after `stopping`": ({ stopping }) => once(stopping, "abort"),
     "throws the reason of `stopping`": ({ stopping }) => sleep(3_600_000, null, { signal: stopping }),
   };
   for (const [how, end] of Object.entries(earlyEnds)) {
@@ -158,7 +158,7 @@ describe("a worker", { concurrency: 3 }, () => {
       throw new Error(text);
     });
     await job({ queue: task.queue, name: forged }).enqueue(pool);
-    await job<object>({ queue: task.queue, name: "task" }).enqueue(pool, { text: forged, [forged]: 1 });
+    await job<object>({ queue: task.queue, name: "task" }).enqueueMany(pool, [{ text: forged }, { text: "", [forged]: 1 }]);
     const log = await withWorker({ jobs: [task], unknownJobsWait: "0s" }, () => settled(task.queue));
     assert.doesNotMatch(log, /^2030|(?!\n)[\p{Cc}\u2028]/mu);
     // The type twice, the member, and the error with its stack.

@@ -84,7 +84,7 @@ export class OnceRun {
   ) {
     this.outcome = new OnceOutcome(held, context, parts.connection, logger);
     this.#marks = marksOf(held.message, context);
-    this.#stopped = aborted(context.stopping);
+    this.#stopped = aborted(held.control.stopping.signal);
   }
 
   get newIds(): string[] {
@@ -136,8 +136,9 @@ export class OnceRun {
 
   /** Runs one transaction. Returns without a commit if the pool has had no working connection for it. */
   async #transact(call: OnceCall, pool: Pool): Promise<void> {
-    const { stopping, signal } = this.context;
     const { control } = this.held;
+    const { signal } = this.context;
+    const stopping = control.stopping.signal;
     const { abandoned, connection, pools } = this.parts;
     this.#reset();
     stopping.throwIfAborted();
@@ -221,7 +222,7 @@ export class OnceRun {
     // Errors of TLS and of the login have too many forms for a list.
     const isOfProgram = isOfPool ? error instanceof TypeError : kind === "refused" && !isConnectionLostOrRefused(error);
     if (isOfProgram || isExpected(error)) throw error;
-    this.context.stopping.throwIfAborted();
+    this.held.control.stopping.signal.throwIfAborted();
     const isImpatient = this.parts.shortage.lasts(now());
     const pause = wait.pauseAfter(kind, summary(error), { isImpatient }) ?? this.#giveBack(wait);
     if (pause > 0 && !wait.hasWarned && !isImpatient) {
@@ -313,6 +314,8 @@ export class OnceRun {
       if (isPoolTimeout(error)) pool.noteTimeoutInHandler();
       throw error;
     }
+    control.checkTimeLimit?.();
+    if (control.wasTold) throw control.ending.reason ?? control.stopping.reason;
     if (control.keepsResult) control.returned ??= returnedOf(this.#value);
     return control.returned;
   }

@@ -11,7 +11,7 @@ import { DEFAULT_PARTITION, type Key, keyText } from "../values/keys.js";
 import { pushGathered, pushItems } from "./gather.js";
 import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "./result.js";
 import { READ_RESULT } from "./result.js";
-import { isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
+import { isTransactionId, keyPerJob, timerKey } from "./unique.js";
 
 export type Priority = "urgent" | "normal" | "low";
 export type Cancelled = "cancelled" | "running" | "done" | "unknown";
@@ -30,8 +30,8 @@ export interface EnqueueOptions {
    * one. With `delay` or `at`, replace the scheduled job instead.
    */
   uniquePerJob?: string | undefined;
-  /** Like `uniquePerJob`, but all job types of the queue share the text. */
-  unique?: string | undefined;
+  /** @hidden Its type makes the compiler name the right option. */
+  unique?: { error: "there is no option `unique`; use `uniquePerJob`" };
   /** With `"started"`, another job can wait while a unique one runs. */
   uniqueUntil?: "settled" | "started" | undefined;
   /**
@@ -50,7 +50,7 @@ export interface EnqueueOptions {
 }
 
 const OPTIONS = [
-  ...(["delay", "at", "key", "priority", "unique", "uniquePerJob", "uniqueUntil"] as const),
+  ...(["delay", "at", "key", "priority", "uniquePerJob", "uniqueUntil"] as const),
   ...(["transactionId", "deadline", "correlationId", "headers", "flow"] as const),
 ];
 
@@ -64,11 +64,8 @@ export interface PushArguments {
   deliverAt?: string | undefined;
   timerKey?: string | undefined;
   uniqueUntil?: string | undefined;
-  checkJobType?: true | undefined;
   flowId?: string | undefined;
 }
-
-const PUSH_WITH_STATUS = "SELECT message_id || ' ' || status AS result FROM queen.push_items($1::text)";
 
 const OPEN_FLOW = `queen.open_flow($1::text, $2::text::jsonb, $3::text, nullif($4::text, '')::jsonb, $5::text,
   nullif($6::text, '')::uuid, nullif($7::text, ''))`;
@@ -149,10 +146,7 @@ class DatabaseStore implements Store {
     if (items.length === 1 && isIndependent(named) && isPlainPool(this.database)) {
       return [await pushGathered(this.database, job.queue, ownKeys?.[0] ?? partition, items[0] as string)];
     }
-    if (!named.checkJobType) return pushItems(this.query, items);
-    const [id = "", status] = (await fetchText(this.query, PUSH_WITH_STATUS, [`[${items.join()}]`])).split(" ");
-    if (status === "duplicate_of_other_type" || status === "replaced_other_type") warnOfOtherType(job.name, status);
-    return [id];
+    return pushItems(this.query, items);
   }
 
   async publish(event: Batch): Promise<string> {
@@ -238,6 +232,9 @@ export function body(job: JobType, payload: string, { correlationId }: EnqueueOp
 }
 
 export function pushArguments(job: JobType, options: EnqueueOptions): PushArguments {
+  if (isObject(options) && "unique" in options) {
+    throw new TypeError("enqueue has no option `unique`; use `uniquePerJob`, whose text counts among the jobs of one type");
+  }
   knownOptions("enqueue", options, OPTIONS);
   const named: PushArguments = {
     partition: partitionOf(job, options),
@@ -249,28 +246,20 @@ export function pushArguments(job: JobType, options: EnqueueOptions): PushArgume
   };
   const hasDelay = named.delaySeconds !== undefined;
   if (hasDelay && named.deliverAt) throw new TypeError("a job can have only one of `delay` and `at`");
-  const unique = uniqueKeyOf(job, options);
+  const unique = options.uniquePerJob === undefined ? undefined : keyPerJob(job.name, options.uniquePerJob);
   const until = oneOf("uniqueUntil", options.uniqueUntil ?? "settled", ["settled", "started"]);
   if (unique === undefined) {
-    if (options.uniqueUntil) throw new TypeError("`uniqueUntil` needs `uniquePerJob` or `unique`");
+    if (options.uniqueUntil) throw new TypeError("`uniqueUntil` needs `uniquePerJob`");
     return named;
   }
-  if (options.unique !== undefined) named.checkJobType = true;
   if (hasDelay || named.deliverAt) {
     named.timerKey = timerKey(named.partition, unique);
     // Once it is due, the job holds its key as a transaction id. A timer accepts more keys than that.
     if (named.transactionId || !isTransactionId(unique)) return named;
   } else if (named.transactionId) {
-    const option = named.checkJobType ? "unique" : "uniquePerJob";
-    throw new TypeError(`\`${option}\` and \`transactionId\` can be combined only with \`delay\` or \`at\``);
+    throw new TypeError("`uniquePerJob` and `transactionId` can be combined only with `delay` or `at`");
   }
   return { ...named, transactionId: unique, uniqueUntil: until };
-}
-
-function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: EnqueueOptions): string | undefined {
-  if (uniquePerJob === undefined) return optional("unique", unique, text);
-  if (unique !== undefined) throw new TypeError("a job can have only one of `unique` and `uniquePerJob`");
-  return keyPerJob(job.name, uniquePerJob);
 }
 
 /** Shows each job to the hooks, sends the jobs with the headers that these have left, and tells how that has ended. */

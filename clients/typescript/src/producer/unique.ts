@@ -1,9 +1,7 @@
 // The keys of unique jobs. All libraries make the same ones: see crates/queen-jobs/vectors/README.md.
 
 import { isStorable } from "../common/input.js";
-import { escaping, STDERR } from "../common/log.js";
 import { sha256 } from "../common/sha256.js";
-import { shared } from "../common/shared.js";
 import { DEFAULT_PARTITION } from "../values/keys.js";
 
 const MAX_TIMER_KEY_BYTES = 512;
@@ -26,17 +24,4 @@ export function timerKey(partition: string, unique: string): string {
 
 export function isTransactionId(key: string): boolean {
   return !/\p{Cc}/u.test(key) && utf8(key).length <= MAX_TRANSACTION_ID_BYTES;
-}
-
-const warnedJobs = shared("warnedOfOtherType", () => new Set<string>());
-
-/** Warns once for each job type. The key stays out of the log, because it often identifies a customer. */
-export function warnOfOtherType(job: string, status: "duplicate_of_other_type" | "replaced_other_type"): void {
-  if (warnedJobs.has(job)) return;
-  warnedJobs.add(job);
-  const effect = status === "replaced_other_type" ? "has replaced a scheduled job" : "was not stored, because of a job";
-  escaping(STDERR).warn(
-    `a job \`${job}\` ${effect} of another type with the same \`unique\`. ` +
-      "Use `uniquePerJob` if the text should count only among jobs of one type",
-  );
 }

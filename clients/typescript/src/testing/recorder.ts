@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import type { AnyJob } from "../job.js";
 import type { Batch, Cancelled, EnqueueOptions, PushArguments, Store } from "../producer/enqueue.js";
 import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "../producer/result.js";
-import { warnOfOtherType } from "../producer/unique.js";
+import type { Settlement } from "../worker/settlement.js";
 
 /** An integer as `key` has become its digits. */
 export type RecordedOptions = EnqueueOptions & { key?: string | undefined };
@@ -17,6 +17,8 @@ export interface Entry {
   readonly named: PushArguments;
   /** A cancelled job is `unknown`. */
   state: JobState;
+  failures: number;
+  deferrals: number;
   /** What its runs have left. */
   readonly row: Partial<ResultRow>;
   /** The flow whose last job it is. A duplicate makes its original a member once more. */
@@ -36,6 +38,11 @@ export interface CapturedEvent {
 
 export const isPending = ({ state }: Entry) => state === "waiting" || state === "scheduled";
 
+const runsOf = ({ failures, deferrals }: Entry) => failures + deferrals;
+
+/** A cancel also discards a dead letter. */
+const isCancellable = (entry: Entry) => isPending(entry) || entry.state === "dead";
+
 /** Returns the job that has replaced this one, or else itself. */
 const latest = (entry: Entry): Entry => (entry.replacedBy ? latest(entry.replacedBy) : entry);
 
@@ -46,7 +53,8 @@ function isTwin(entry: Entry, { partition, timerKey, transactionId, uniqueUntil 
   if (timerKey) return named.timerKey === timerKey && state === "scheduled";
   if (!transactionId || named.transactionId !== transactionId) return false;
   if (named.timerKey && (state === "scheduled" || state === "unknown")) return false;
-  return isPending(entry) || !uniqueUntil || (uniqueUntil === "settled" && state === "running");
+  if (uniqueUntil === "started") return isPending(entry) && runsOf(entry) === 0;
+  return !uniqueUntil || isPending(entry) || state === "running";
 }
 
 export class Recorder implements Store {
@@ -70,9 +78,6 @@ export class Recorder implements Store {
     this.#checkFlow(named.flowId);
     const hasKey = named.timerKey ?? named.transactionId;
     const twin = hasKey && this.entries.find((entry) => entry.job.queue === job.queue && isTwin(entry, named));
-    if (twin && named.checkJobType && twin.job.name !== job.name) {
-      warnOfOtherType(job.name, named.timerKey ? "replaced_other_type" : "duplicate_of_other_type");
-    }
     if (twin && !named.timerKey) {
       this.#lastJob(named.flowId)?.flow?.members.push(twin);
       return [twin.id];
@@ -88,7 +93,7 @@ export class Recorder implements Store {
   async cancel(job: AnyJob, id: string): Promise<Cancelled> {
     const entry = this.#resolve(job, id);
     if (!entry || entry.state === "unknown") return "unknown";
-    if (!isPending(entry)) return entry.state === "running" ? "running" : "done";
+    if (!isCancellable(entry)) return entry.state === "running" ? "running" : "done";
     entry.state = "unknown";
     this.#giveUpFailedFlows();
     return "cancelled";
@@ -109,7 +114,16 @@ export class Recorder implements Store {
 
   #rowOf({ state, row }: Entry): ResultRow {
     if (state === "scheduled" || state === "waiting" || state === "running") return { ...row, state };
-    return { ...row, state: "ended", outcome: state === "done" ? "completed" : "cancelled" };
+    return { ...row, state: "ended", outcome: state === "done" ? "completed" : state === "dead" ? "dead" : "cancelled" };
+  }
+
+  /** Does what the broker does with the acknowledgment of an attempt that has not completed its job. */
+  settle(entry: Entry, { status, dead, error }: Settlement): void {
+    entry.state = dead ? "dead" : "waiting";
+    if (status === "retry") entry.deferrals++;
+    if (status !== "failed") return;
+    entry.failures++;
+    entry.row.error = error;
   }
 
   async openFlow(last: Batch<AnyJob>, settings: FlowSettings): Promise<string> {
@@ -148,7 +162,7 @@ export class Recorder implements Store {
   async cancelFlow(id: string): Promise<CancelledFlow> {
     this.#flow(id).isSealed = true;
     const whole = (entry: Entry): Entry[] => [entry, ...(entry.flow?.members.flatMap(whole) ?? [])];
-    const pending = new Set(whole(this.#lastJob(id) as Entry).filter(isPending));
+    const pending = new Set(whole(this.#lastJob(id) as Entry).filter(isCancellable));
     for (const entry of pending) entry.state = "unknown";
     this.#giveUpFailedFlows();
     return { cancelled: pending.size, left: {} };
@@ -170,19 +184,26 @@ export class Recorder implements Store {
     if (!last?.flow) return undefined;
     const members = last.flow.members.map(latest);
     const count = (wanted: JobState) => members.filter(({ state }) => state === wanted).length;
-    const [total, completed, cancelled] = [members.length, count("done"), count("unknown")];
-    const unfinished = total - completed - cancelled;
+    const [total, completed, cancelled, dead] = [members.length, count("done"), count("unknown"), count("dead")];
+    const unfinished = total - completed - cancelled - dead;
+    const awaitsReplay = dead > 0 && last.flow.stopsOnFailure !== false;
     let state: FlowRow["state"] = "open";
     if (last.state === "unknown") state = "cancelled";
-    else if (last.flow.isSealed) state = unfinished === 0 ? "finished" : "sealed";
-    const counts = { total, completed, cancelled, dead: 0, skipped: 0, expired: 0, settled: 0 };
+    else if (last.flow.isSealed) state = unfinished === 0 && !awaitsReplay ? "finished" : "sealed";
+    const counts = { total, completed, cancelled, dead, skipped: 0, expired: 0, settled: 0 };
     return { state, name: last.flow.name, queue: last.job.queue, parentId: last.named.flowId, unfinished, counts };
   }
 
-  /** Yields the jobs that can run, including those that become ready meanwhile. */
+  /**
+   * Yields the jobs that can run, including those that become ready meanwhile. One that has run more often comes later,
+   * so that it cannot hold up the job for which it waits.
+   */
   *ready(): Generator<Entry> {
     const isReady = (entry: Entry) => isPending(entry) && (!entry.flow || this.flowRow(entry.id)?.state === "finished");
-    while (this.entries.some(isReady)) for (const entry of this.entries) if (isReady(entry)) yield entry;
+    while (this.entries.some(isReady)) {
+      const fewest = this.entries.filter(isReady).reduce((least, entry) => Math.min(least, runsOf(entry)), Infinity);
+      for (const entry of this.entries) if (runsOf(entry) <= fewest && isReady(entry)) yield entry;
+    }
   }
 
   /** Returns the headers with which the broker would deliver a job. */
@@ -219,7 +240,8 @@ export class Recorder implements Store {
       const id = randomUUID();
       const headers = ownHeaders && (ownHeaders[index] ?? (given.headers && "{}"));
       const options = headers ? { ...given, headers: JSON.parse(headers) } : given;
-      const entry: Entry = { id, job, payload: JSON.parse(body).payload, options, named, state, row: {}, flow };
+      const { payload } = JSON.parse(body);
+      const entry: Entry = { id, job, payload, options, named, state, failures: 0, deferrals: 0, row: {}, flow };
       this.entries.push(entry);
       this.#lastJob(named.flowId)?.flow?.members.push(entry);
       return id;

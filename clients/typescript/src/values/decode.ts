@@ -48,9 +48,13 @@ function endOfString(json: string, start: number): number {
 /** Yields the integers that a `number` may round. */
 function* bigIntegersOf(json: string): Generator<Token> {
   for (const token of tokensOf(json)) {
-    const { text } = token;
-    if (/^-?\d+$/.test(text) && !Number.isSafeInteger(Number(text)) && !isWholeDouble(text)) yield token;
+    if (becomesString(token.text)) yield token;
   }
+}
+
+/** Returns whether the reader makes a string of the number with this JSON. */
+export function becomesString(json: string): boolean {
+  return /^-?\d+$/.test(json) && !Number.isSafeInteger(Number(json)) && !isWholeDouble(json);
 }
 
 /**

@@ -19,17 +19,13 @@ export interface Schema<Input = unknown, Output = Input> {
   };
 }
 
-/** A payload does not fit the schema of its job. */
+/** A payload does not fit the schema of its job, or has a field that the schema would drop. */
 export class PayloadError extends TypeError {
   override name = "PayloadError";
   readonly #issues: readonly Issue[];
 
-  constructor(job: string, issues: readonly Issue[]) {
-    const places = issues.slice(0, 5).map(({ path = [] }) => {
-      const keys = path.map((step) => String(typeof step === "object" ? step.key : step));
-      return `\`${["payload", ...keys].join(".")}\``;
-    });
-    super(`the schema of the job \`${job}\` refuses ${[...new Set(places)].join(", ")}`);
+  constructor(job: string, issues: readonly Issue[], message = refusalOf(job, issues)) {
+    super(message);
     this.#issues = issues;
   }
 
@@ -40,6 +36,14 @@ export class PayloadError extends TypeError {
 }
 
 shareClass("PayloadError", PayloadError);
+
+function refusalOf(job: string, issues: readonly Issue[]): string {
+  const places = issues.slice(0, 5).map(({ path = [] }) => {
+    const keys = path.map((step) => String(typeof step === "object" ? step.key : step));
+    return `\`${["payload", ...keys].join(".")}\``;
+  });
+  return `the schema of the job \`${job}\` refuses ${[...new Set(places)].join(", ")}`;
+}
 
 export async function validate<Output>(
   job: string,

@@ -5,7 +5,7 @@ import type { BatchEvent, RunningJob } from "../context.js";
 import { type Database, fetchText, queryOf } from "../drivers/database.js";
 import type { Query } from "../drivers/driver.js";
 import { JobError, LeaseLostError } from "../errors.js";
-import type { FirstTimes } from "../once/first-time.js";
+import { isFirstTime } from "../once/first-time.js";
 import { RUN_ONCE, type RunOnce } from "../once/handler.js";
 import type { FlowCounts } from "../producer/result.js";
 import { partsOf } from "../values/decode.js";
@@ -15,7 +15,6 @@ import { ALL_TYPES, DEFAULT_GROUP, type Envelope, marksOf, type Message, schedul
 interface Delivery {
   message: Message;
   group: string;
-  firstTimes: FirstTimes;
 }
 
 const COMPLETE = `SELECT (success AND NOT noop)::text AS result
@@ -66,6 +65,10 @@ export class Control {
   readonly ending = new LazyAbort();
   readonly stopping = new LazyAbort();
   state: State = "running";
+  /** Whether the function has taken `stopping` from its context, and so can learn of a shutdown. */
+  watchesStopping = false;
+  /** Ends the attempt if its time is over. The timer cannot do that while a function blocks the event loop. */
+  checkTimeLimit: (() => void) | undefined;
   isInsideOnce = false;
   runOnce: RunOnce | undefined;
   keepsResult = false;
@@ -86,6 +89,11 @@ export class Control {
   /** Whether the transaction of `once` has committed in any way. */
   get hasCommitted(): boolean {
     return this.state === "unconfirmed" || this.state === "committed" || this.state === "committed_early";
+  }
+
+  /** Whether a return may mean that the function has stopped early for a shutdown. */
+  get wasTold(): boolean {
+    return this.watchesStopping && this.stopping.reason !== undefined;
   }
 
   complete(): void {
@@ -158,6 +166,7 @@ export class Attempt implements RunningJob {
   }
 
   get stopping(): AbortSignal {
+    this.#control.watchesStopping = true;
     return this.#control.stopping.signal;
   }
 
@@ -215,6 +224,8 @@ export class Attempt implements RunningJob {
       return;
     }
     const query = queryOf(transaction);
+    this.#control.checkTimeLimit?.();
+    if (this.#control.state === "timed_out") throw this.#control.ending.reason;
     let returned: Returned | undefined;
     if (this.#control.keepsResult) returned = result.length === 0 ? NOT_PASSED : returnedOf(result[0]);
     if (this.#control.beforeComplete) await this.#control.beforeComplete();
@@ -228,7 +239,7 @@ export class Attempt implements RunningJob {
     if (this.#control.isInsideOnce) return true;
     const query = queryOf(transaction);
     if (!this.#delivery) return true;
-    return this.#delivery.firstTimes.ask(query, this.#delivery.message, this.#envelope);
+    return isFirstTime(query, marksOf(this.#delivery.message, this.#envelope), this.group);
   };
 }
 

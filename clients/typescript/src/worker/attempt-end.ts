@@ -8,6 +8,8 @@ import { afterUndoneCompletion, COMMITTED, COMMITTED_EARLY, GIVEN_BACK, type Set
 export interface Facts {
   /** Whether the function still runs after its timeout. */
   readonly goesOn: boolean;
+  /** Whether the function may have learned of a shutdown. */
+  readonly wasTold: boolean;
   readonly isOrdered: boolean;
   readonly isOnce: boolean;
   readonly isBatch: boolean;
@@ -33,6 +35,8 @@ export function endOf(state: State, own: Settlement | "abandoned", facts: Facts)
   }
   switch (state) {
     case "running":
+      // The function may have left a part of its work undone.
+      if (facts.wasTold && own.status === "completed") return { ack: GIVEN_BACK, hooks: "given_back" };
       return byResult(own, facts);
     case "timed_out": {
       // The next job of a key must not start beside a function that can still write. Under `once`, it cannot.

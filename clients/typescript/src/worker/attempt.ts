@@ -1,21 +1,20 @@
 // Runs one attempt of a job, and tells the log and the hooks what attempt-end.ts decides.
 
 import { AsyncResource } from "node:async_hooks";
-import { isObject } from "../common/input.js";
 import { now, within } from "../common/waiting.js";
 import { JobError } from "../errors.js";
 import type { Call, Outages } from "../events/outages.js";
 import { type AfterAttempt, afterCommitListeners, callAround, hooks } from "../hooks.js";
 import type { AnyJob } from "../job.js";
-import type { FirstTimes } from "../once/first-time.js";
 import { type OnceParts, OnceRun } from "../once/run.js";
 import { Retry } from "../retry.js";
+import { argumentsOf } from "../values/arguments.js";
 import { returnedOf } from "../values/returned.js";
-import { PayloadError, type Schema, validateAtOnce, validateNull } from "../values/schema.js";
+import { PayloadError, type Schema, validate } from "../values/schema.js";
 import { Attempt, Timeout } from "./attempt-context.js";
 import { type End, endOf } from "./attempt-end.js";
 import type { Held } from "./leases.js";
-import { ALL_TYPES, type Envelope, isBatch, keyForLog, withoutJob } from "./message.js";
+import { ALL_TYPES, type Envelope, isBatch, keyForLog, readJob, withoutJob } from "./message.js";
 import { ProgressSender } from "./progress.js";
 import type { Settings } from "./settings.js";
 import type { Settlement } from "./settlement.js";
@@ -44,7 +43,6 @@ export interface WorkerParts extends OnceParts {
   readonly unknownJobs: UnknownJobs;
   readonly orderedQueues: ReadonlySet<string>;
   readonly outages: Outages;
-  readonly firstTimes: FirstTimes;
 }
 
 export class Run {
@@ -68,7 +66,7 @@ export class Run {
     private readonly settings: Settings,
     private readonly parts: WorkerParts,
   ) {
-    const { connection, firstTimes } = parts;
+    const { connection } = parts;
     const { envelope, message, control } = held;
     this.#job = envelope && (settings.jobs.get(envelope.name) ?? (message.event && settings.jobs.get(ALL_TYPES)));
     control.keepsResult = this.#job?.keepResult ?? false;
@@ -83,7 +81,7 @@ export class Run {
     };
     held.retry = this.#job?.retry;
     const attempts = (held.retry ?? WITHOUT_HANDLER).attempts;
-    const delivery = { message, group: settings.group, firstTimes };
+    const delivery = { message, group: settings.group };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }
 
@@ -104,8 +102,8 @@ export class Run {
     // The function may fail to enqueue another payload, which says nothing about its own.
     let isDecoded = false;
     try {
-      const decoding = job.schema && this.#decode(job.schema, envelope);
-      const input = decoding ? await this.#limit(job, decoding) : envelope.payload;
+      const { schema } = job;
+      const input = schema ? await this.#limit(job, () => this.#decode(schema, envelope)) : envelope.payload;
       isDecoded = true;
       const value = await (hooks.around.length === 0 ? this.#call(job, input) : this.#callWithinHooks(job, input));
       return this.#afterReturn(job, value);
@@ -128,6 +126,7 @@ export class Run {
     const { message, retry = WITHOUT_HANDLER } = this.held;
     return endOf(state, own, {
       goesOn: this.leftRunning !== undefined,
+      wasTold: this.held.control.wasTold,
       isOrdered: this.parts.orderedQueues.has(message.queue),
       isOnce: this.#once !== undefined,
       isBatch: isBatch(message),
@@ -218,17 +217,14 @@ export class Run {
     return this.#tellHooks(end, error);
   }
 
-  async #decode(schema: Schema, { name, payload }: Envelope): Promise<unknown> {
-    if (payload === null && !this.settings.events) return validateNull(name, schema);
+  #decode(schema: Schema, { name, payload }: Envelope): unknown {
     // An event has members for other services.
-    const members = isObject(payload) && !this.settings.events ? Object.keys(payload) : [];
-    const output = await validateAtOnce(name, schema, payload);
-    this.parts.unknownJobs.warnOfDropped(name, members, output);
-    return output;
+    if (this.settings.events) return validate(name, schema, payload);
+    return argumentsOf(name, schema, payload, () => readJob(this.held.message)?.payload);
   }
 
   #call(job: AnyJob, input: unknown): Promise<unknown> {
-    return this.#limit(job, Promise.resolve(job.handler?.(input, this.#context)));
+    return this.#limit(job, () => job.handler?.(input, this.#context));
   }
 
   async #callWithinHooks(job: AnyJob, input: unknown): Promise<unknown> {
@@ -240,19 +236,29 @@ export class Run {
     return value;
   }
 
-  #limit({ timeoutSeconds: seconds }: AnyJob, running: Promise<unknown>): Promise<unknown> {
-    return seconds === undefined ? running : this.#waitAtMost(seconds, running);
+  #limit({ timeoutSeconds: seconds }: AnyJob, start: () => unknown): Promise<unknown> {
+    return seconds === undefined ? promiseOf(start) : this.#waitAtMost(seconds, start);
   }
 
   /** A function that ignores its signal is left behind, because nothing can interrupt a promise. */
-  async #waitAtMost(seconds: number, running: Promise<unknown>): Promise<unknown> {
-    const end = now() + seconds;
-    for (let left = seconds; left > 0; left = end + (this.#once?.waiting.seconds ?? 0) - now()) {
-      // The timer of a function that was given back must not outlast its worker.
-      if (await within(left, running, { keepsProcessAlive: false })) return running;
-    }
+  async #waitAtMost(seconds: number, start: () => unknown): Promise<unknown> {
     const { control } = this.held;
-    control.end(new Timeout(`the attempt took longer than ${seconds}s`));
+    const end = now() + seconds;
+    const leftAt = (time: number) => end + (this.#once?.waiting.seconds ?? 0) - time;
+    const expire = () => control.end(new Timeout(`the attempt took longer than ${seconds}s`));
+    const checkAt = (time: number) => {
+      if (control.state === "running" && leftAt(time) <= 0) expire();
+    };
+    control.checkTimeLimit = () => checkAt(now());
+    const running = promiseOf(start);
+    onEnd(running, checkAt);
+    for (let left = leftAt(now()); left > 0; left = leftAt(now())) {
+      // The timer of a function that was given back must not outlast its worker.
+      if (!(await within(left, running, { keepsProcessAlive: false }))) continue;
+      if (control.state === "timed_out") throw control.ending.reason;
+      return running;
+    }
+    expire();
     if (!(await within(CLEANUP_TIME, running))) {
       this.leftRunning = running.catch(() => {});
       this.settings.logger.warn(`job ${this.#context.id} ignores its signal, and goes on after its timeout`);
@@ -315,6 +321,27 @@ export class Run {
     else if (ifUndone) logger.warn(`${start}: it is delivered again in ${pause}, because ${error}`);
     else logger.info(`${start}: ${end.hooks === "given_back" ? "given back" : "deferred"} for ${pause}: ${error}`);
   }
+}
+
+function promiseOf(call: () => unknown): Promise<unknown> {
+  try {
+    return Promise.resolve(call());
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+/**
+ * Passes on the time at which a promise is settled. If it is settled already, that is now: other jobs of the same pop
+ * start before any callback runs, and may block the event loop.
+ */
+function onEnd(promise: Promise<unknown>, listener: (time: number) => void): void {
+  let endedAt: number | undefined = now();
+  const tell = () => listener(endedAt ?? now());
+  promise.then(tell, tell);
+  void Promise.resolve().then(() => {
+    endedAt = undefined;
+  });
 }
 
 /** Returns whether an error comes from outside of the function, so that it is no failure of the job. */

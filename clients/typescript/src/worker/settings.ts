@@ -34,7 +34,7 @@ export interface WorkerOptions {
   /** The queues delete finished jobs after this time. It is stored with them. New queues have 7 days. */
   keepFinished?: Duration | undefined;
   /**
-   * A job of an unknown type, or with a payload that its schema refuses, waits for other code for this time, and
+   * A job of an unknown type, or with a payload that does not fit its schema, waits for other code for this time, and
    * then becomes a dead letter. Unless this is `"0s"`, a job is left to a live worker that knows its type, at any age.
    * Default: 15 minutes.
    */

@@ -1,7 +1,7 @@
 // Sets up the queues and schedules of a worker.
 
 import { RETRY_PAUSE, sleep } from "../common/waiting.js";
-import { validate } from "../values/schema.js";
+import { checkPayload } from "../values/arguments.js";
 import { explain, INSUFFICIENT_PRIVILEGE, missingGrant, throwWithAdvice } from "./connection/advice.js";
 import { type Connection, sqlState, UnavailableError } from "./connection/connection.js";
 import type { SchedulesAndRates } from "./schedules-and-rates.js";
@@ -139,7 +139,8 @@ export async function declareAtStart(
 
 async function checkPayloads({ schedules }: Settings): Promise<void> {
   for (const { job, body } of schedules) {
-    if (job.schema) await validate(job.name, job.schema, JSON.parse(body).payload);
+    const { payload } = JSON.parse(body);
+    if (job.schema) await checkPayload(job.name, job.schema, payload, JSON.stringify(payload));
   }
 }
 

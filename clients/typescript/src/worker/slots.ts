@@ -4,7 +4,6 @@ import { Warnings } from "../common/log.js";
 import { Turnover } from "../common/turnover.js";
 import { after, now } from "../common/waiting.js";
 import { Outages } from "../events/outages.js";
-import { FirstTimes } from "../once/first-time.js";
 import { onceHandlers } from "../once/handler.js";
 import { Shortage } from "../once/shortage.js";
 import { AbandonedTransactions } from "../once/watchdog.js";
@@ -60,7 +59,6 @@ export class Slots {
       pools: new Set(),
       shortage: new Shortage(settings.concurrency),
       pausedQueues: new Map(),
-      firstTimes: new FirstTimes(settings.group, settings.logger),
     };
     this.hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
   }

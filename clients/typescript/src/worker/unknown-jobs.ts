@@ -1,7 +1,6 @@
 // Jobs that this worker's code does not fit. During a deployment, older or newer code may have enqueued them.
 
-import { isObject, isStorable } from "../common/input.js";
-import { Warnings } from "../common/log.js";
+import { isStorable } from "../common/input.js";
 import { RETRY_PAUSE } from "../common/waiting.js";
 import { explain } from "./connection/advice.js";
 import type { Connection } from "./connection/connection.js";
@@ -10,19 +9,12 @@ import type { Settings } from "./settings.js";
 import { noEventHandler, noHandler, type Settlement, splitBatch, undecodable } from "./settlement.js";
 import { REFUSE } from "./statements.js";
 
-/** Producers choose the names of arguments. */
-const MAX_NAME_LENGTH = 100;
-
 export class UnknownJobs {
-  readonly #warnings: Warnings;
-
   constructor(
     private readonly connection: Connection,
     private readonly settings: Settings,
     private readonly worker: string,
-  ) {
-    this.#warnings = new Warnings(settings.logger);
-  }
+  ) {}
 
   async ofUnknownType(envelope: Envelope, message: Message): Promise<Settlement> {
     const dead = (message.event ? noEventHandler : noHandler)(envelope.name);
@@ -33,15 +25,6 @@ export class UnknownJobs {
   async ofUnfitPayload(problem: string, message: Message): Promise<Settlement> {
     if (isBatch(message)) return splitBatch(problem);
     return this.#refuse(undecodable(problem), message, null);
-  }
-
-  /** Warns of the members of a payload that its schema has left out. */
-  warnOfDropped(job: string, names: string[], output: unknown): void {
-    for (const name of names) {
-      if (!isObject(output) || name in output) continue;
-      const warning = `the schema of the job \`${job}\` drops \`payload.${name.slice(0, MAX_NAME_LENGTH)}\``;
-      this.#warnings.once(`${warning}; the job runs without it`);
-    }
   }
 
   /** Lets the broker decide whether the job waits. */
