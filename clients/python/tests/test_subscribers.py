@@ -1,5 +1,6 @@
 """What subscribers have only in Python. The suite in `tests/workers` has the rest."""
 
+import asyncio
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -141,3 +142,20 @@ def take_list(events: list[Paid]):
 def test_mistakes_are_named(mistake, text):
     with pytest.raises((TypeError, ValueError), match=text):
         mistake(Subscriber("q", "g"))
+
+
+async def test_a_second_subscriber_may_share_the_events_of_a_group_only_with_the_same_handler(queue: str) -> None:
+    def build(group: str = "shop", name: str = "Paid") -> Subscriber:
+        subscriber = Subscriber(queue, group, until_empty=True)
+        subscriber.on(name)(lambda _: None)
+        return subscriber
+
+    rival = Subscriber(queue, "shop", until_empty=True)
+    rival.on("Paid")(lambda event: print(event))
+    async with running(build().worker(until_empty=False)):
+        await asyncio.sleep(0)
+        for healthy in (build(), build(group="mail"), build(name="Sent")):
+            await healthy.run_until(URL, asyncio.Event().wait())
+        with pytest.raises(ValueError, match="two subscribers of the group `shop` handle `Paid`"):
+            await rival.run_until(URL, asyncio.get_running_loop().create_future())
+    await rival.run_until(URL, asyncio.Event().wait())
