@@ -16,10 +16,10 @@ from typing import Any
 import psycopg
 
 from queen_jobs import Retry, Subscriber, current_job, hooks, job, once
+from queen_jobs._common.log import warn_once
 
 QUEUE, URL, FOLDER = os.environ["QUEUE"], os.environ["DATABASE_URL"], Path(os.environ["FOLDER"])
-ONE_ATTEMPT = Retry(attempts=1, first_pause=3601)
-"""Its pause causes a warning at import."""
+ONE_ATTEMPT = Retry(attempts=1)
 LEAKED: list[bytes] = []
 
 
@@ -74,6 +74,12 @@ def _act(action: str, name: str, tx: Any) -> None:
         case "told":
             while not current_job().should_stop:
                 time.sleep(0.01)
+        case "gate":
+            while not (FOLDER / "gate").exists():
+                time.sleep(0.01)
+        case "swallow":
+            with suppress(BaseException):
+                time.sleep(100)
         case "alone":
             for line in (FOLDER / "events").read_text().splitlines():
                 assert not (line.startswith("frozen") and Path("/proc", line.split("|")[2]).exists())
@@ -177,6 +183,7 @@ if name := os.environ.get("REMOVES"):
     del os.environ[name]
 
 _report("import")
+warn_once("a warning at import")
 if (FOLDER / "broken").exists() and "QUEEN_JOBS_CHILD" in os.environ:
     sys.exit(3)
 atexit.register(_report, "exit")

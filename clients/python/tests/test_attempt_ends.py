@@ -31,6 +31,7 @@ def test_attempts_end_as_in_all_libraries(row) -> None:
         attempt=retry.attempts if "last_attempt" in facts else 1,
         events=EventLease([], [{}], None) if "batch" in facts else None,
         is_under_once="once" in facts,
+        was_told_to_stop="was_told" in facts,
         has_timed_out=row["state"] == "timed_out" or (row["function"] == "failed" and "goes_on" in facts),
     )
     own = {

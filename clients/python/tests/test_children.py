@@ -13,8 +13,9 @@ from uuid import UUID
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
-from conftest import value, wait_for
+from conftest import URL, value, wait_for
 from queen_jobs import cancel, job, job_result, publish
 from queen_jobs._worker.command import main
 from test_documents import examples
@@ -117,7 +118,7 @@ def test_six_bad_jobs_harm_no_healthy_one(app: App) -> None:
     assert " in _crash" in dead["crash"]
     assert {"sleep", "spawn wait"} <= set(app.names("finally"))
     assert app.pids("start", "leak")[0] in app.pids("exit")
-    assert app.log().count("exceed --max-memory") == app.log().count("first_pause") == 1
+    assert app.log().count("exceed --max-memory") == app.log().count("a warning at import") == 1
 
 
 def test_forks_handlers_alarms_and_removed_variables_harm_no_job(app: App) -> None:
@@ -141,15 +142,31 @@ def test_after_a_crash_under_once_the_transaction_decides(app: App) -> None:
 
 
 async def test_signals_to_all_processes_let_a_job_finish(app: App) -> None:
-    [job_id] = app.enqueue("plain", "progress told", ballast="x" * 900_000)
+    [job_id] = app.enqueue("plain", "progress gate", ballast="x" * 900_000)
     app.start("--processes 1")
     await wait_for(lambda: job_result(app.database, app.queue, job_id).progress == 50)
     for number in (signal.SIGINT, signal.SIGTERM):
         os.kill(app.pids("start")[0], number)
     os.killpg(app.worker.pid, signal.SIGINT)
+    await wait_for(lambda: "the worker stops" in app.log())
+    (app.folder / "gate").touch()
     app.wait_for_exit()
     assert job_result(app.database, app.queue, job_id).value == 900_000
     assert sorted(app.pids("exit")) == sorted(app.pids("import"))
+
+
+async def test_a_job_that_returns_because_it_was_told_is_not_completed(app: App) -> None:
+    app.enqueue("limited_in_loop", "swallow")
+    app.enqueue("plain", "told")
+    app.enqueue("booking", "book told")
+    app.start("--processes 3")
+    await wait_for(lambda: len(app.names("start")) == 3 and app.names("end"))
+    app.worker.terminate()
+    app.wait_for_exit()
+    assert app.names("end") == ["book told", "swallow", "told"]
+    assert (app.names("given_back"), app.booked()) == (["book told", "told"], [])
+    assert "took longer than 1s" in app.dead_letters()["swallow"]
+    assert value(app.database, "SELECT pending FROM queen.queues WHERE queue = %s", app.queue) == 2
 
 
 async def kill_worker_of_frozen_child(app: App, **variables: str) -> None:
@@ -351,13 +368,68 @@ next(iter(api.signals_named("task_finished"))).connect(finished)
 """
 
 
-def test_long_django_hears_of_each_task_once(app: App) -> None:
-    (app.folder / "shop.py").write_text(DJANGO_TASKS)
-    for action in ("os._exit(7)", "time.sleep(300)", "None"):
-        job("default", name="shop.act")(lambda args, kwargs: None).enqueue(app.database, [action], {})
+def prepare_django(app: App, tasks: str = "") -> None:
+    (app.folder / "shop.py").write_text(DJANGO_TASKS + tasks)
     (app.folder / "settings.py").write_text("from django_api.settings import *\nINSTALLED_APPS += ['shop_app']")
     (app.folder / "shop_app").mkdir()
     (app.folder / "shop_app/models.py").write_text("import shop")
+
+
+def test_long_django_hears_of_each_task_once(app: App) -> None:
+    prepare_django(app)
+    for action in ("os._exit(7)", "time.sleep(300)", "None"):
+        job("default", name="shop.act")(lambda args, kwargs: None).enqueue(app.database, [action], {})
     app.run("--processes 1 --timeout 3 --p . --settings settings", command="django queen_worker shop")
     assert (app.names("FAILED"), app.names("SUCCESSFUL")) == (["os._exit(7)", "time.sleep(300)"], ["None"])
     assert app.log().count("mind the gap") == 1
+
+
+UNFINISHED_TASKS = """
+import asyncio, contextlib
+from queen_jobs import current_job
+from queen_jobs.django import once
+
+def report_start(name):
+    with open("events", "a") as events:
+        events.write(f"start|{name}|0\\n")
+
+def export(name):
+    report_start(name)
+    while not current_job().should_stop:
+        time.sleep(0.01)
+
+@api.base.task
+def obey(name):
+    export(name)
+
+@api.base.task
+@once
+def book(name):
+    connection.cursor().execute("INSERT INTO booked DEFAULT VALUES")
+    export(name)
+
+@api.base.task
+async def swallow(name):
+    report_start(name)
+    with contextlib.suppress(BaseException):
+        await asyncio.Event().wait()
+
+@api.base.task
+def generate(name):
+    return (n for n in range(3))
+"""
+
+
+async def test_django_hears_of_no_success_of_an_unfinished_task(app: App, own_database: psycopg.Connection) -> None:
+    prepare_django(app, UNFINISHED_TASKS)
+    own_database.execute("CREATE TABLE booked ()")
+    names = ["generate", "obey", "book", "swallow"]
+    ids = [job("default", name=f"shop.{n}")(lambda args, kwargs: None).enqueue(own_database, [n], {}) for n in names]
+    url = make_conninfo(URL, dbname=own_database.info.dbname)
+    app.start("--grace 0.5 --pythonpath . --settings settings", command="django queen_worker shop", DATABASE_URL=url)
+    await wait_for(lambda: len(app.names("start")) == 3 and job_result(own_database, "default", ids[0]).outcome)
+    app.worker.terminate()
+    app.wait_for_exit()
+    assert [job_result(own_database, "default", one).outcome for one in ids] == ["dead", None, None, None]
+    assert value(own_database, "SELECT count(*) FROM booked") == 0
+    assert (app.names("FAILED"), app.names("SUCCESSFUL")) == (["generate"], [])

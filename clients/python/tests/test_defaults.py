@@ -69,7 +69,7 @@ async def test_a_dead_letter_shows_the_retries_of_its_job(database, queue):
 
     retries = {
         "own": Retry(attempts=1, first_pause=0.5, factor=1, max_pause=7, jitter=0.1),
-        "endless": Retry(attempts=2, max_pause=math.inf, jitter=math.nan),
+        "endless": Retry(attempts=2, max_pause=math.inf, first_pause=math.nan),
         "text": Retry(jitter="0.1"),
     }
     jobs = [job(queue, name=name, retry=retry)(fail) for name, retry in retries.items()]

@@ -8,6 +8,7 @@ import threading
 import weakref
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
@@ -18,6 +19,7 @@ from conftest import BRIEF_WAIT, URL, running, value, wait_for, wait_until_settl
 from queen_jobs import Deferred, Fatal, Job, JobError, Retry, Worker, cancel, current_job, job
 from queen_jobs._values.returned import KeptResult
 from queen_jobs._worker.settlement import settle
+from queen_jobs.testing import capture
 
 ONCE = Retry(attempts=1)
 EXHAUSTED = "max attempts (1) exhausted after attempt 1: "
@@ -312,6 +314,21 @@ async def test_giving_a_job_back_is_no_attempt_and_no_delivery(
             await worker
         assert value(database, "SELECT processing FROM queen.queues WHERE queue = %s", queue) == 0
     assert runs == [(1, 1)] * 4
+
+
+def test_a_context_can_go_to_another_process_with_any_return_annotation() -> None:
+    @dataclass
+    class Local:
+        n: int
+
+    @job("q", keep_result=True)
+    def task() -> Local:
+        assert pickle.loads(pickle.dumps(current_job())) == current_job()
+        return Local(1)
+
+    with capture() as jobs:
+        task.enqueue(jobs.connection)
+        assert jobs.run() == 1
 
 
 @pytest.mark.parametrize("error", [JobError("busy", after=5), Fatal("gone"), Deferred("later", after=5)])

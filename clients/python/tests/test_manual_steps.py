@@ -1,17 +1,21 @@
 """Mistakes with `complete` and `first_time` are seen, and a job keeps its identity through replays."""
 
-from contextlib import AsyncExitStack
+import asyncio
+from contextlib import AsyncExitStack, closing, nullcontext
 from datetime import UTC, datetime
 from uuid import uuid4
 
+import django.db
 import psycopg
 import pytest
+from django.db.transaction import atomic
 from psycopg.conninfo import make_conninfo
 
 from conftest import URL, drain, value
 from once_sources import open_source
-from queen_jobs import Fatal, Retry, Worker, current_job, hooks, job
-from queen_jobs._drivers.base import resolved
+from queen_jobs import Fatal, Retry, Subscriber, Worker, current_job, hooks, job, publish
+from queen_jobs._drivers.base import enter, resolved
+from queen_jobs._once.handler import _run_without_loop
 from queen_jobs._once.sources import borrow
 
 
@@ -55,31 +59,73 @@ async def test_an_undone_completion_uses_an_attempt(
     [
         ("psycopg pool", False),
         ("psycopg pool autocommit", True),
+        ("psycopg block autocommit", False),
+        ("async psycopg pool", False),
+        ("async psycopg pool autocommit", True),
+        ("psycopg2 pool", False),
         ("psycopg2 pool autocommit", True),
+        ("psycopg2 pool autocommit with", False),
         ("async asyncpg pool", True),
         ("async asyncpg block", False),
+        ("sqlalchemy psycopg2 engine", False),
+        ("sqlalchemy psycopg sessionmaker autocommit", True),
         ("async sqlalchemy asyncpg sessionmaker", False),
         ("async sqlalchemy asyncpg sessionmaker autocommit", True),
+        ("django", True),
+        ("django atomic", False),
+        ("psycopg pool function", False),
+        ("psycopg pool autocommit function", True),
     ],
 )
-async def test_first_time_warns_outside_a_transaction(
-    kind: str, is_outside: bool, database: psycopg.Connection, queue: str, warnings: pytest.LogCaptureFixture
+async def test_first_time_records_nothing_outside_a_transaction(
+    kind: str, is_outside: bool, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
 ) -> None:
-    @job(queue, retry=Retry(attempts=2, first_pause=0))
-    async def task() -> None:
+    async def ask() -> None:
         async with AsyncExitStack() as stack:
-            if "sqlalchemy" in kind:
-                connection = await stack.enter_async_context(source.given())
+            if "django" in kind:
+                connection = stack.enter_context(closing(django.db.connections[source.given]))
+                stack.enter_context(atomic(source.given) if "atomic" in kind else nullcontext())
+            elif "sqlalchemy" in kind:
+                connection = await enter(stack, source.given.connect() if "engine" in kind else source.given())
             else:
                 connection = (await borrow(stack, source.given, is_async=source.is_async)).connection
-            await resolved(current_job().first_time(connection))
-            assert current_job().attempt == 2
+            if "with" in kind:
+                stack.enter_context(connection)
+
+            def query(statement: str, argument: str) -> str:
+                return value(connection, statement.replace("$1", "%s"), argument)
+
+            for expected in (True, False):
+                assert await resolved(current_job().first_time(query if "function" in kind else connection)) is expected
 
     async with open_source(kind) as source:
-        task.enqueue(database)
+        function = ask if source.is_async else lambda: _run_without_loop(ask())
+        task = job(queue, name="task", retry=Retry(attempts=1))(function)
+        job_id = task.enqueue(database)
         await drain(database, Worker(task))
-    assert value(database, "SELECT count(*) FROM queen.dlq(%s)", queue) == 0
-    assert warnings.text.count("outside a transaction") == warnings.text.count("false in a retry") == is_outside
+    [attempt] = attempts
+    assert attempt.outcome == ("dead" if is_outside else "done")
+    if is_outside:
+        assert "RuntimeError: `first_time` was called outside a transaction" in attempt.reason
+        assert value(database, "SELECT queen.process_once('task', %s)", job_id)
+
+
+async def test_first_time_records_no_event_of_a_batch_outside_a_transaction(
+    database: psycopg.Connection, queue: str
+) -> None:
+    ids = [publish(database, queue, {"type": "Paid"}, key=7) for _ in range(3)]
+    subscriber, answers = Subscriber(queue, "ledger", until_empty=True), []
+
+    @subscriber.on("Paid", batch=3, retry=Retry(attempts=1))
+    def book(events: list[object]) -> None:
+        with pytest.raises(RuntimeError, match="outside a transaction"):
+            current_job().first_time(database)
+        with database.transaction():
+            answers.append((len(events), current_job().first_time(database)))
+
+    await subscriber.run_until(URL, asyncio.sleep(60))
+    assert answers == [(3, True)]
+    assert not any(value(database, "SELECT queen.process_once('event', %s)", one) for one in ids)
 
 
 @pytest.mark.parametrize("can_ask", [True, False])

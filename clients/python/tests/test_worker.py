@@ -186,13 +186,16 @@ async def test_a_job_runs_once_even_if_it_takes_three_leases(database: psycopg.C
     assert len(runs) == 1
 
 
-async def test_a_stopped_worker_finishes_its_jobs_or_gives_them_back(database: psycopg.Connection, queue: str) -> None:
+async def test_a_stopped_worker_finishes_its_jobs_or_gives_them_back(
+    database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "queen_jobs")
     started, done = [], []
 
     @job(queue, name="task")
     async def end_when_the_worker_stops(n: int) -> None:
         started.append(n)
-        await wait_for(lambda: n <= 7 and current_job().should_stop)
+        await wait_for(lambda: n <= 7 and "the worker stops" in caplog.text)
         done.append(n)
 
     for n in range(10):
@@ -221,7 +224,7 @@ async def test_scheduled_jobs_can_be_replaced(database: psycopg.Connection, queu
     log = Log(queue)
     async with running(Worker(log.job)):
         for n in range(3):
-            log.job.with_options(after=0.5, unique="reminder").enqueue(database, n)
+            log.job.with_options(after=0.5, unique_per_job="reminder").enqueue(database, n)
         at = datetime.now(UTC) + timedelta(seconds=0.5)
         once = log.job.with_options(at=at, transaction_id="once")
         assert once.enqueue(database, 3)
@@ -307,7 +310,8 @@ async def test_a_replayed_job_has_all_its_attempts_again(database: psycopg.Conne
 
     @job(queue, retry=TWICE)
     def fail_first() -> None:
-        firsts.append((current_job().attempt, current_job().first_time(database)))
+        with psycopg.connect(URL) as connection:
+            firsts.append((current_job().attempt, current_job().first_time(connection)))
         if len(firsts) < 3:
             raise StopIteration
 

@@ -8,10 +8,11 @@ from datetime import datetime
 from typing import Any, overload
 from uuid import UUID, uuid4
 
-from ._common.log import warn_once
-from ._drivers.registry import driver_of, is_idle
-from ._events.batch import COMPLETE_BATCH, COUNT_NEW, EventLease
+from ._drivers.base import ASSIGN_ID, resolved
+from ._drivers.registry import driver_of
+from ._events.batch import COMPLETE_BATCH, EventLease
 from ._once.statements import COMPLETE, COMPLETE_WITH_VALUES, FIRST_TIME
+from ._values.declared import Declared
 from ._values.encode import encode
 from ._values.number_texts import NumberTexts
 from ._values.returned import KeptResult, to_json, with_result
@@ -30,6 +31,11 @@ $1
        AS text)::json) o (partition_id uuid, transaction_id text, note text, consumer_group text)"""
 
 LEASE_LOST_TEXT = "the lease of the job has ended, so another worker may run it; roll back"
+
+OUTSIDE_TRANSACTION_TEXT = (
+    "`first_time` was called outside a transaction, so after a failure the retry would skip the work. Call it in the "
+    "transaction of your changes, such as `with connection.transaction():` or Django's `atomic`, or use `once`"
+)
 
 progress_listeners: list[Callable[[], None]] = []
 """Wake the running workers of the process. A `Context` knows no worker, so that programs can copy and pickle it."""
@@ -85,8 +91,8 @@ class Context:
     """The time from the call of `enqueue` to the start of this attempt, in seconds."""
     correlation_id: str | None = None
     headers: dict[str, Any] = field(default_factory=dict)
-    should_stop: bool = False
-    """True as soon as the worker stops, another worker may run the job, or the job was cancelled or has timed out."""
+    is_asked_to_stop: bool = False
+    """The value of `should_stop` for the library itself, whose reading tells the function nothing."""
     is_completed: bool = False
     """Whether the function has called `complete`."""
     message: Message | None = None
@@ -113,6 +119,35 @@ class Context:
     original: Original | None = field(default=None, repr=False)
     """The job's first message, if the broker was asked for it."""
     number_texts: NumberTexts = field(default_factory=NumberTexts, repr=False, compare=False)
+    was_told_to_stop: bool = field(default=False, repr=False)
+    """Whether the function has read `should_stop` as true, or was interrupted."""
+    result_type: Declared | None = field(default=None, repr=False, compare=False)
+    """The type as which readers get the result."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        # `pickle` fails on some annotations, such as a local class.
+        return {**vars(self), "result_type": None}
+
+    @property
+    def should_stop(self) -> bool:
+        """True as soon as the worker stops, another worker may run the job, or the job was cancelled or has timed out.
+
+        A function that has seen it as true may have left work undone, so returning does not complete its job. After a
+        shutdown, the job runs again without using an attempt. Only a committed `complete` ends it all the same.
+        """
+        if not self.is_asked_to_stop:
+            return False
+        self.was_told_to_stop = True
+        return True
+
+    @should_stop.setter
+    def should_stop(self, value: bool) -> None:
+        self.is_asked_to_stop = value
+
+    @property
+    def has_stopped_early(self) -> bool:
+        """Whether a return of the function leaves the job unfinished. This is for the library itself."""
+        return self.was_told_to_stop and not self.is_completed
 
     @property
     def idempotency_key(self) -> str:
@@ -174,7 +209,7 @@ class Context:
         `result` is stored with the completion, instead of the function's return value, which would come too late.
         Under `once`, this call only notes the result.
         """
-        kept = KeptResult.of(result) if self.keeps_result or result is not None else None
+        kept = KeptResult.of(result, self.result_type) if self.keeps_result or result is not None else None
 
         def check(is_completed: bool) -> None:
             if not is_completed:
@@ -212,39 +247,33 @@ class Context:
 
         Returns false also if a person replays a job that was done. Outside of a worker, returns true. If only some
         events of a batch are new, it raises a `JobError`, so that they come again one by one. Under `once`, it is true.
+
+        Call it in the transaction of your changes. Outside a transaction, it raises `RuntimeError`.
         """
         driver = driver_of(connection, "Context.first_time")
+        ids = self.events.ids if self.events else [self.idempotency_key]
+        marks = {"consumer": "event" if self.events else self.job_type, "ids": ids, "consumer_group": self.group}
 
-        def read(new: int) -> bool:
-            self._warn_of_early_mark(connection, is_new=bool(new))
-            return _are_all_new(len(self.events.ids) if self.events else 1, int(new or 0))
+        def mark(transaction_id: str) -> Any:
+            return driver.fetch(FIRST_TIME, encode({**marks, "transaction": transaction_id}), read)
+
+        async def mark_async() -> bool:
+            return bool(await mark(await resolved(driver.fetch(*ASSIGN_ID, str))))
+
+        def read(new: int | None) -> bool:
+            if new is None:
+                raise RuntimeError(OUTSIDE_TRANSACTION_TEXT)
+            if 0 < new < len(ids):
+                raise JobError("some events of the batch were handled before")
+            return new > 0
 
         if not self.message or self.is_under_once:
             answer = driver.answer(lambda: True)
-        elif self.events:
-            events = {"ids": self.events.ids, "consumer_group": self.group}
-            answer = driver.fetch(COUNT_NEW, encode(events), read)
+        elif driver.is_async:
+            answer = driver.named(mark_async())
         else:
-            argument = {"consumer": self.job_type, "message_id": self.idempotency_key, "consumer_group": self.group}
-            answer = driver.fetch(FIRST_TIME, encode(argument), read)
+            answer = mark(str(driver.fetch(*ASSIGN_ID, str)))
         return _MustBeAwaited(answer) if isinstance(answer, Coroutine) else answer
-
-    def _warn_of_early_mark(self, connection: object, *, is_new: bool) -> None:
-        is_outside = False
-        # A session with several engines cannot say which connection it has used.
-        with suppress(Exception):
-            is_outside = is_idle(connection)
-        if is_outside:
-            warn_once(
-                "`%s` calls `first_time` outside a transaction, so after a failure its work is skipped; use `once`",
-                self.job_type or "",
-            )
-        if not is_new and self.attempt > 1:
-            warn_once(
-                "`first_time` is false in a retry of `%s`. If a failed attempt has committed it, the rest of that "
-                "attempt's work is skipped; use `once`",
-                self.job_type or "",
-            )
 
     @overload
     def note(self, connection: Connection, note: object) -> None: ...
@@ -267,12 +296,6 @@ def note_completion(context: Context, *, is_completed: bool) -> None:
     context.is_completed = is_completed
     for listener in completion_listeners:
         listener()
-
-
-def _are_all_new(events: int, new: int) -> bool:
-    if 0 < new < events:
-        raise JobError("some events of the batch were handled before")
-    return new > 0
 
 
 def _address(message: Message) -> dict[str, object]:

@@ -10,12 +10,6 @@ SELECT (queen.ack_lease(o.lease_id) = o.events)::text
 $1
        AS text)::json) o (lease_id uuid, events int)"""
 
-COUNT_NEW = """
-SELECT (count(*) FILTER (WHERE queen.process_once('event', id, consumer_group => o.consumer_group)))::text
-  FROM json_to_record(CAST(
-$1
-       AS text)::json) o (ids uuid[], consumer_group text), unnest(o.ids) id"""
-
 
 @dataclass(frozen=True)
 class EventLease:

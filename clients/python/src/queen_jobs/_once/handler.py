@@ -14,6 +14,7 @@ from .._drivers.registry import adapter_of_pool
 from .._drivers.sqlalchemy import may_follow_ended_block
 from .._events.subscriber import subscribed_functions
 from .._values.decode import Parameters
+from .._worker.unrun import refuse_unrun
 from ..context import current_job
 from ..job import ONCE_ATTRIBUTE, is_generator
 from ..policy import CommittedEarlyError
@@ -145,6 +146,8 @@ class _Handler:
             returned = None
             if any(run.is_new):
                 returned = await self._call_in_worker(run, transaction, arguments | run.drop_done_events(), stack)
+                if not transaction.has_ended():
+                    run.check_finished()
                 await _prepare_commit(transaction)
             with explain_aborted():
                 await run.commit(transaction, returned)
@@ -219,6 +222,7 @@ class _Handler:
                 returned = await resolved(returned)
             elif inspect.isawaitable(returned):
                 raise TypeError(f"`{self._name}` returns an awaitable, so under `once` it needs `async def`")
+            refuse_unrun(returned)
             await surrounding.wait_for_inner_calls()
             return returned
         except (Exception, asyncio.CancelledError) as error:

@@ -11,7 +11,7 @@ from .._common.log import logger
 from .._drivers.sqlalchemy import hide_parameters
 from .._worker.connection import WorkerConnection, is_lasting
 from .._worker.leases import Held
-from .._worker.settlement import COMMITTED, LEASE_LOST, SKIPPED, Settlement
+from .._worker.settlement import COMMITTED, GIVEN_BACK, LEASE_LOST, SKIPPED, Settlement
 from .._worker.statements import BRIEF_LOCK_TIMEOUT, RENEW, Message
 from ..context import Context, note_completion
 from ..policy import CommittedEarlyError, JobError
@@ -65,6 +65,8 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
             note_late_error(run.context, error)
         return COMMITTED if any(run.is_new) else SKIPPED
     note_completion(run.context, is_completed=False)
+    if run.has_stopped_early and not run.context.has_timed_out:
+        return GIVEN_BACK
     if run.reason_to_repeat:
         return Settlement("release", run.reason_to_repeat, after=0)
     if error is None:

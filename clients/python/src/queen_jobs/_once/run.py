@@ -1,6 +1,5 @@
 """The transaction of one attempt under `once`, and what the handler and its worker share."""
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -67,7 +66,8 @@ class OnceRun:
         self._transaction: Transaction | None = None
         self.transaction_id: str | None = None
         self.is_new: list[bool] = []
-        self.has_lost_lease = False
+        self.has_lost_lease = self.has_stopped_early = False
+        self.note_program_end: Callable[[], None] = lambda: None
         self.reason_to_repeat: str | None = None
         self._first_role = "none"
 
@@ -85,8 +85,16 @@ class OnceRun:
         """Raise an exception if the worker has ended the attempt. A thread would not notice otherwise."""
         if self.held.is_task_cancelled:
             raise LeaseLostError(LEASE_LOST_TEXT)
-        if self.held.state == "timed_out" or time.monotonic() > self.held.overdue_at:
+        if self.held.is_overdue:
             raise TimeLimitError(self.limit.seconds or 0)
+
+    def check_finished(self) -> None:
+        """Raise an exception, which rolls back, if the handler may have returned with a part of its work undone."""
+        self.note_program_end()
+        if self.context.was_told_to_stop:
+            self.check_may_go_on()
+            self.has_stopped_early = True
+            raise Deferred("the worker stops", after=0)
 
     def check_whole_batch(self, arguments: dict[str, Any]) -> None:
         """Raise `TypeError` if a decorator has divided the batch, because the first part would complete it all."""
@@ -133,7 +141,7 @@ class OnceRun:
         """Complete the job, and commit."""
         context = self.context
         if context.keeps_result and any(self.is_new):
-            context.kept_result = context.kept_result or KeptResult.of(returned)
+            context.kept_result = context.kept_result or KeptResult.of(returned, context.result_type)
         statement = self._finish_statement()
         self.watched.enter(Step.ENDING)
         self.check_may_go_on()

@@ -71,8 +71,13 @@ $1
                             WHEN queen.set_progress(o.lease_id, o.transaction_id, o.progress::jsonb) IS NOT NULL
                             THEN o.items END::json) a"""
 
+# Counts the new messages. Outside the transaction of the statement before it, it marks none and returns null. A driver
+# cannot answer this beforehand: some begin at the first statement, and a wrapper or a function shows nothing.
 FIRST_TIME = """
-SELECT queen.process_once(o.consumer, o.message_id, consumer_group => o.consumer_group)::text
+SELECT CASE WHEN pg_current_xact_id()::text = o.transaction
+            THEN (SELECT count(*) FILTER (WHERE queen.process_once(o.consumer, id, consumer_group => o.consumer_group))
+                    FROM unnest(o.ids) id)::text
+            ELSE 'null' END
   FROM json_to_record(CAST(
 $1
-       AS text)::json) o (consumer text, message_id uuid, consumer_group text)"""
+       AS text)::json) o (transaction text, consumer text, ids uuid[], consumer_group text)"""

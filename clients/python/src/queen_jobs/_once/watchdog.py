@@ -209,7 +209,7 @@ class Watchdog:
     def _check_clock(self, watched: Watched) -> None:
         held, now, tick = watched.held, time.monotonic(), CHECK_INTERVAL / TICKS_PER_CHECK
         waited, ended_at = now - watched.heard_at, min(held.lost_at, held.overdue_at)
-        grace = tick if held.has_thread and held.context.should_stop else CHECK_INTERVAL
+        grace = tick if held.has_thread and held.context.is_asked_to_stop else CHECK_INTERVAL
         # A handler that was in a statement has returned its connection by then.
         if now > max(watched.cut_at, ended_at) + tick:
             self._take_back(watched)

@@ -89,7 +89,7 @@ class ChildHeld(Held):
             return
         self.was_signalled = True
         if time.monotonic() < self.overdue_at:
-            self.is_task_cancelled = self.context.should_stop = True
+            self.is_task_cancelled = True
             self.enter("interrupted")
         elif not self.context.is_completed:
             self.enter("timed_out")

@@ -151,7 +151,7 @@ class ParentAttempts(Attempts):
         remote = self._remotes[child] = _Remote(held, job, child)
         self._served.add(held)
         changes_role = job.name in self._role_changers
-        child.channel.send("run", held.row, context.original, context.should_stop, changes_role, held.is_impatient)
+        child.channel.send("run", held.row, context.original, context.is_asked_to_stop, changes_role, held.is_impatient)
         held.on_stop = partial(child.channel.send, "stop")
         if (limit := self._worker.time_limit(job)) is not None:
             remote.stop_at(began + limit + PREPARATION_TIME)

@@ -31,6 +31,7 @@ from .settings import WorkerSettings
 from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle
 from .time_limit import TimeLimit
 from .unknown_jobs import UnknownJobs
+from .unrun import refuse_unrun
 
 ABANDON_TIME = 5.0
 """How long an async function may go on after its time limit before the attempt fails without it, in seconds."""
@@ -161,6 +162,7 @@ class Attempts:
 
     def _describe(self, context: Context, job: Job[..., Any]) -> None:
         context.retry, context.max_attempts, context.keeps_result = job.retry, job.retry.attempts, job.keep_result
+        context.result_type = job.result_type
 
     async def _call(self, held: Held, job: Job[..., Any]) -> Settlement | End:
         """Return the function's result unless it raises an exception, or the end that a child has announced."""
@@ -170,8 +172,6 @@ class Attempts:
             arguments = self._arguments(context, job, context.payload)
         except ValueError as error:
             return await self._unknown.with_other_arguments(context, str(error))
-        for name in job.dropped_arguments(context.payload or {}):
-            warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
         if context.number_texts.has_lost_digits:
             warn_once("`%s` gets a number with more digits than a float keeps; annotate its field as Decimal", job.name)
         current.set(context)
@@ -183,7 +183,7 @@ class Attempts:
 
     def _arguments(self, context: Context, job: Job[..., Any], payload: Any) -> dict[str, Any]:
         with converting(context.number_texts):
-            return job.arguments(payload, convert=True) if self._worker.convert else job.arguments(payload)
+            return job.arguments(payload, convert=self._worker.convert)
 
     async def _call_once(
         self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
@@ -192,6 +192,7 @@ class Attempts:
         run = OnceRun(
             job.once, held, limit, partial(self._arguments, held.context, job), self._open_transactions, self.watchdog
         )
+        run.note_program_end = partial(self._note_program_end, held)
         connection = self._host.leases.connection
         current_run.set(run)
         held.context.is_under_once = True
@@ -223,6 +224,9 @@ class Attempts:
                 around=worker.around,
                 hooks=[partial(hooks.Entered, hook, context) for hook in hooks.around],
             )
+            if held.is_overdue and not context.is_completed:
+                # It has caught its cancellation, or has kept the event loop from cancelling it.
+                raise TimeLimitError(limit.seconds or 0)
         except TimeLimitError:
             if held.has_thread:
                 self._host.note_overdue(held)
@@ -235,8 +239,14 @@ class Attempts:
             limit.close()
         if held.abandonment:
             raise TimeLimitError(limit.seconds or 0)
-        result = final_result(context, returned)
+        self._note_program_end(held)
+        result = None if context.has_stopped_early else final_result(context, returned)
         return replace(DONE, result=result) if result else DONE
+
+    def _note_program_end(self, held: Held) -> None:
+        """Count it as an interruption if the program has cancelled the job's task with all others."""
+        if held.task and held.task.cancelling() and self._host.is_ending():
+            held.enter("interrupted")
 
     def _abandon(self, held: Held, job: Job[..., Any], limit: float) -> None:
         """Fail the attempt of an async function that its time limit has not ended. It keeps its slot."""
@@ -332,8 +342,10 @@ class Attempts:
 def final_result(context: Context, returned: list[object]) -> KeptResult | None:
     """Return the result of a function that has returned. The list has its value if the job keeps it."""
     result, name = context.kept_result, context.job_type or ""
+    for value in returned:
+        refuse_unrun(value)
     if returned and not context.is_completed:
-        result = result or KeptResult.of(returned[0])
+        result = result or KeptResult.of(returned[0], context.result_type)
     elif returned and returned[0] is not None and result == KeptResult("null"):
         warn_once("the job `%s` returns a value after `complete`, too late; pass it as complete(…, result=…)", name)
     if result and result.problem:

@@ -31,6 +31,9 @@ _DONE = End(DONE, DONE, "done")
 
 def end_of(state: State, own: Settlement, context: Context, *, is_ordered: bool, goes_on: bool) -> End:
     """`own` is what the function's result alone would mean for a single job. `goes_on` says that it still runs."""
+    if context.was_told_to_stop and own.status == "completed" and state in ("running", "interrupted"):
+        # The function may have returned because of that, with only a part of its work done.
+        own = GIVEN_BACK
     if own is DONE and state == "running" and not goes_on:
         return _DONE
     if goes_on and state in ("completed", "committed"):

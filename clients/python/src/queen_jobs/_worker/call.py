@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 from .._common.exceptions import causes
 from ..policy import JobError
 from .threads import job_threads
+from .unrun import refuse_unrun
 
 Around: TypeAlias = Callable[[], AbstractContextManager[object] | AbstractAsyncContextManager[object]]
 
@@ -91,7 +92,8 @@ class Caller:
                 raise _Raised(outcome)
             result = outcome.pop()
         if result is not None and inspect.isawaitable(result):
-            await result
+            result = await result
+        refuse_unrun(result)
         return None
 
     def _start_thread(

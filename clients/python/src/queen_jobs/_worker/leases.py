@@ -87,8 +87,16 @@ class Held(Caller):
         """Change the state. A time limit or an interruption changes only that of a running attempt."""
         if state == "timed_out":
             self.context.has_timed_out = self.context.should_stop = True
+        elif state == "interrupted":
+            # The function may catch the interruption, and return.
+            self.context.was_told_to_stop = self.context.should_stop = True
         if self._state == "running" or state not in ("timed_out", "interrupted"):
             self._state = state
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the time limit is over. No timer says so while the function blocks the event loop."""
+        return self.context.has_timed_out or time.monotonic() > self.overdue_at
 
     @property
     def is_stuck(self) -> bool:

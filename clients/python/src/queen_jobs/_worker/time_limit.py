@@ -60,9 +60,17 @@ class TimeLimit:
         held = self._held
         if held.waits_for_connection:
             held.move_time_limit(None)
-            if held.context.should_stop:
+            if held.context.is_asked_to_stop:
                 held.interrupt()
         elif self.seconds is not None:
-            held.move_time_limit(self._loop.time() + self.seconds)
+            ends_at = self._loop.time() + self.seconds
+            held.move_time_limit(ends_at)
             if self._abandon:
-                self._timer = self._loop.call_later(self.seconds + self._abandon_after, self._abandon, self.seconds)
+                self._timer = self._loop.call_at(ends_at, self._expire, self._abandon, self.seconds)
+
+    def _expire(self, abandon: Callable[[float], None], seconds: float) -> None:
+        """Note the timeout of an async function, which may catch its cancellation."""
+        context = self._held.context
+        if not context.is_completed:
+            context.has_timed_out = context.should_stop = True
+        self._timer = self._loop.call_later(self._abandon_after, abandon, seconds)
