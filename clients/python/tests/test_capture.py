@@ -44,7 +44,7 @@ def test_no_statement_is_sent_and_the_jobs_of_jobs_run(database: psycopg.Connect
 
 
 def test_a_captured_payload_is_the_stored_one(database: psycopg.Connection, queue: str) -> None:
-    argument = {"long": (1, 6.022e23), "é": Decimal(1), "b": None, 7: 1e-7}
+    argument = {"long": (1, 6.022e23), "é": 1, "b": None, "7": 1e-7}
     task.with_options(queue=queue).enqueue(database, argument)
     with capture() as jobs:
         task.enqueue(database, argument)
@@ -58,7 +58,7 @@ async def test_an_async_test_runs_jobs_in_its_loop() -> None:
     async def pay(amount: Decimal) -> None:
         seen.append(amount)
 
-    with capture(convert=True) as jobs:
+    with capture() as jobs:
         await pay.enqueue_many(jobs.async_connection, [{"amount": Decimal(n)} for n in (1, 2)])
         with pytest.raises(RuntimeError, match="arun"):
             jobs.run()
@@ -78,7 +78,8 @@ def test_a_job_for_later_runs_only_on_request() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "kept"), [({"unique": "u"}, 1), ({"transaction_id": "t"}, 1), ({"unique": "u", "after": 5}, 2)]
+    ("options", "kept"),
+    [({"unique_per_job": "u"}, 1), ({"transaction_id": "t"}, 1), ({"unique_per_job": "u", "after": 5}, 2)],
 )
 def test_the_same_job_is_kept_once(options: Any, kept: int) -> None:
     with capture() as jobs:

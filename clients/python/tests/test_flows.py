@@ -79,12 +79,16 @@ async def test_members_count_with_any_option_and_outcome(database: psycopg.Conne
         {"deadline": now + timedelta(1), "headers": {"a": 1}, "correlation_id": "c"},
     ]:
         member.with_options(**options).enqueue_many(database, [{}, {}])
-    for options in [{"unique": "u"}, {"unique_per_job": "u", "unique_until": "started"}, {"transaction_id": "t"}]:
+    for options in [
+        {"unique_per_job": "v"},
+        {"unique_per_job": "u", "unique_until": "started"},
+        {"transaction_id": "t"},
+    ]:
         assert len({member.with_options(**options).enqueue(database) for _ in range(2)}) == 1
     member.enqueue(database, fails=True)
     # The second one replaces the first.
     for _ in range(2):
-        later = member.with_options(after=3600, unique="later").enqueue(database)
+        later = member.with_options(after=3600, unique_per_job="later").enqueue(database)
     assert cancel(database, member.queue, later) == "cancelled"
     member.with_options(flow=None).enqueue(database)
     state = flow_state(database, flow_id)
@@ -141,7 +145,7 @@ async def test_a_flow_can_wait_for_one_group(database: psycopg.Connection, queue
 
 def test_what_a_flow_cannot_obey_is_refused(database: psycopg.Connection, queue: str) -> None:
     task = job(queue)(lambda: None)
-    for name, given in {"after": 0, "at": datetime.now(UTC), "unique": "u", "transaction_id": "t"}.items():
+    for name, given in {"after": 0, "at": datetime.now(UTC), "unique_per_job": "u", "transaction_id": "t"}.items():
         with pytest.raises(ValueError, match=f"cannot have `{name}`"):
             task.with_options(**{name: given}).open_flow(database)
     with pytest.raises(ValueError, match="must be a UUID"):

@@ -6,22 +6,22 @@ import json
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from typing import Any, NoReturn
 from uuid import UUID, uuid4
 
+from ._common.input import MAX_PAUSE
 from ._drivers.base import Driver
 from ._drivers.registry import driver_of
 from ._once.handler import test_connections
 from ._producer.enqueue import PARTITIONS
 from ._producer.result import Cancelled, JobState
-from ._producer.unique import warn_of_other_type
 from ._testing.flows import CapturedFlows
 from ._testing.recorder import recorders
-from ._values.returned import call_into
 from ._worker.attempt import final_result
+from ._worker.settlement import Settlement, undecodable
+from ._worker.unrun import refuse_unrun
 from .captured_events import CapturedEvent as CapturedEvent
 from .captured_events import adeliver as adeliver
 from .captured_events import calling_handler
@@ -58,6 +58,9 @@ class CapturedJob:
     _unique_when_due: tuple[str, ...] | None = field(default=None, repr=False)
     flow: UUID | None = None
     """The flow of which the job is a member."""
+    _unique_when_started: tuple[str, ...] | None = field(default=None, repr=False)
+    _failures: int = field(default=0, repr=False)
+    _deferrals: int = field(default=0, repr=False)
 
     @property
     def is_scheduled(self) -> bool:
@@ -84,6 +87,7 @@ class Jobs(list[CapturedJob]):
         """What was published, oldest first."""
         self._convert = convert
         self._started: dict[tuple[str, UUID], JobState] = {}
+        self._running: list[CapturedJob] = []
         self._transaction_ids: dict[tuple[str, ...], UUID] = {}
         self._results: dict[tuple[str, UUID], dict[str, Any]] = {}
         """The columns of `queen.job_result`."""
@@ -95,14 +99,14 @@ class Jobs(list[CapturedJob]):
     def run(self, *, scheduled: bool = False) -> int:
         """Run the jobs in this thread, and those that they enqueue, by priority. Return how many have run.
 
-        A job's exception is raised, and the job is dead. Jobs for later stay in the list. With `scheduled`, those
-        run too that are in the list now.
+        A job's exception is raised. If a worker would run that job again, it returns to the list with its pause as
+        `after`. Jobs for later stay in the list. With `scheduled`, those run too that are in the list now.
         """
         count = 0
         for captured in self._take(scheduled=scheduled):
-            with self._start(captured) as result:
-                if inspect.isawaitable(result):
-                    _run_in_new_loop(result)
+            with self._start(captured) as returned:
+                if inspect.isawaitable(returned[0]):
+                    returned[0] = _run_in_new_loop(returned[0])
             count += 1
         return count
 
@@ -110,9 +114,9 @@ class Jobs(list[CapturedJob]):
         """Do the same as `run` in an async test, so that async jobs use its event loop."""
         count = 0
         for captured in self._take(scheduled=scheduled):
-            with self._start(captured) as result:
-                if inspect.isawaitable(result):
-                    await result
+            with self._start(captured) as returned:
+                if inspect.isawaitable(returned[0]):
+                    returned[0] = await returned[0]
             count += 1
         return count
 
@@ -132,45 +136,81 @@ class Jobs(list[CapturedJob]):
         raise RuntimeError(f"the jobs have enqueued more than {MAX_FOLLOWING_JOBS} others, and may never end")
 
     @contextmanager
-    def _start(self, captured: CapturedJob) -> Iterator[object]:
-        """Call the function, and yield its result while `current_job` still returns its context."""
+    def _start(self, captured: CapturedJob) -> Iterator[list[object]]:
+        """Call the function, and yield a list with its value. The block replaces an awaitable there by its result."""
         job, payload = captured.job, deepcopy(captured.payload)
         context = Context(
             job_type=captured.name,
             payload=payload,
             job_id=captured.id,
             queue=captured.queue,
+            attempt=1 + captured._failures,
             max_attempts=job.retry.attempts,
+            deferrals=captured._deferrals,
             correlation_id=captured.correlation_id,
-            headers=captured.headers,
+            headers=deepcopy(captured.headers),
             keeps_result=job.keep_result,
+            result_type=job.result_type,
             is_under_once=job.once is not None,
         )
         token = current.set(context)
         key = (captured.queue, captured.id)
         self._started[key] = "running"
         row = self._results.setdefault(key, {})
-        row.update(state="running", attempts=1, started_at=_now())
-        returned: list[object] = []
+        row.update(state="running", attempts=context.attempt, started_at=_now())
+        self._running.append(captured)
+        refusal: Settlement | None = None
         try:
-            function = partial(job.function, **job.arguments(payload, convert=self._convert))
-            yield call_into(returned, function) if job.keep_result else function()
-            if result := final_result(context, returned):
+            try:
+                arguments = job.arguments(payload, convert=self._convert)
+            except ValueError as error:
+                # No worker with other code will come.
+                refusal = undecodable(str(error))
+                raise
+            returned = [job.function(**arguments)]
+            yield returned
+            refuse_unrun(returned[0])
+            if result := final_result(context, returned if job.keep_result else []):
                 is_committed = context.is_completed or context.is_under_once
                 if result.problem and not is_committed and self._flows.needs_result(captured.id):
                     raise Fatal(result.problem)
                 row.update(result_text=result.text, result_error=result.problem)
+            row.update(error=None, traceback=None)
             self._started[key] = "done"
             self._end(captured, "completed")
         except BaseException as error:
-            self._started[key] = "dead"
-            failure = job.settle_failure(context, error)
-            row.update(error=failure.stored_error if job.shows_payload else failure.error, traceback=failure.traceback)
-            self._end(captured, "dead")
+            self._settle(captured, refusal or job.settle_failure(context, error))
             raise
         finally:
             row["progress"] = json.loads(context.progress_json or "null")
+            self._running.remove(captured)
             current.reset(token)
+
+    def _settle(self, captured: CapturedJob, settlement: Settlement) -> None:
+        """Bury a job whose attempt has raised an exception, or put it back."""
+        key = (captured.queue, captured.id)
+        row, has_failed = self._results[key], settlement.status == "failed"
+        if has_failed:
+            error = settlement.stored_error if captured.job.shows_payload else settlement.error
+            row.update(error=error, traceback=settlement.traceback)
+        if settlement.dead:
+            self._started[key] = "dead"
+            self._end(captured, "dead")
+            return
+        del self._started[key], row["state"]
+        row["attempts"] = failures = captured._failures + has_failed
+        # For `unique_until="started"`, a job that was only deferred has not started.
+        unique = captured._unique_when_started if failures else captured._unique_when_due
+        again = replace(
+            captured,
+            after=timedelta(seconds=min(max(0.0, settlement.after or 0.0), MAX_PAUSE)),
+            at=None,
+            _unique=unique,
+            _unique_when_due=unique,
+            _failures=failures,
+            _deferrals=captured._deferrals + (not has_failed),
+        )
+        self.append(again)
 
     def _end(self, captured: CapturedJob, outcome: str) -> None:
         row = self._results.setdefault((captured.queue, captured.id), {})
@@ -213,15 +253,14 @@ class Jobs(list[CapturedJob]):
         transaction_id = (call["queue"], call.get("partition") or "Default", call.get("transactionId", ""))
         if call.get("timerKey"):
             unique = (call["queue"], call["timerKey"])
-            if any(other._unique == unique and other.name != job.name for other in self):
-                warn_of_other_type(job.name)
             self[:] = [other for other in self if other._unique != unique]
         elif call.get("uniqueUntil"):
             unique = transaction_id
             for other in self:
                 if unique in (other._unique, None if other.is_scheduled else other._unique_when_due):
-                    if other.name != job.name:
-                        warn_of_other_type(job.name)
+                    return other.id
+            for other in self._running:
+                if unique == other._unique_when_started:
                     return other.id
         elif call.get("transactionId") and self._transaction_ids.setdefault(transaction_id, job_id) != job_id:
             return self._transaction_ids[transaction_id]
@@ -254,6 +293,7 @@ class Jobs(list[CapturedJob]):
             job=job,
             _unique=unique,
             _unique_when_due=unique_when_due,
+            _unique_when_started=unique_when_due if call.get("uniqueUntil") == "settled" else None,
             flow=flow_id,
         )
 
@@ -278,7 +318,9 @@ class Jobs(list[CapturedJob]):
         job_id = self._resolve(job_id)
         for captured in self:
             if (captured.queue, captured.id) == (queue, job_id):
-                return "scheduled" if captured.is_scheduled else "waiting"
+                # The broker calls a job `scheduled` only before its first run.
+                has_run = captured._failures or captured._deferrals
+                return "scheduled" if captured.is_scheduled and not has_run else "waiting"
         return "scheduled" if (queue, job_id) in self._last_jobs else self._started.get((queue, job_id), "unknown")
 
     def result(self, queue: str, job_id: UUID) -> dict[str, Any]:
@@ -346,9 +388,9 @@ def _ordered_like_jsonb(members: list[tuple[str, Any]]) -> dict[str, Any]:
     return dict(sorted(members, key=lambda member: (len(member[0].encode()), member[0].encode())))
 
 
-def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()") -> None:
-    async def wait() -> None:
-        await awaitable
+def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()") -> object:
+    async def wait() -> object:
+        return await awaitable
 
     try:
         asyncio.get_running_loop()
@@ -358,22 +400,21 @@ def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()")
         if inspect.iscoroutine(awaitable):
             awaitable.close()
         raise RuntimeError(f"in an async test, write `await {instead}`")
-    asyncio.run(wait())
+    return asyncio.run(wait())
 
 
 def deliver(subscriber: Subscriber, event: object) -> bool:
     """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if it is ignored."""
     with calling_handler(subscriber, event) as (is_handled, result):
-        if inspect.isawaitable(result):
-            _run_in_new_loop(result, "adeliver(…)")
+        refuse_unrun(_run_in_new_loop(result, "adeliver(…)") if inspect.isawaitable(result) else result)
     return is_handled
 
 
 @contextmanager
-def capture(*, convert: bool = False) -> Iterator[Jobs]:
+def capture(*, convert: bool = True) -> Iterator[Jobs]:
     """Keep the jobs that any thread enqueues in a list, and send no statement. A rollback does not remove them.
 
-    `convert` is that of `Worker`: pass true if a command runs your jobs.
+    `convert` is that of `Worker`.
     """
     jobs = Jobs(convert=convert)
     recorders.append(jobs)
