@@ -8,7 +8,7 @@ from queen_jobs.testing import capture
 
 async def test_a_new_customer_gets_credit() -> None:
     async with AsyncClient(transport=ASGITransport(app), base_url="http://test") as client:
-        with capture(convert=True) as jobs:
+        with capture() as jobs:
             response = await client.post("/customers", json={"email": "grace@example.com", "name": "Grace"})
             assert await jobs.arun() == 1
     async with Session() as session:

@@ -163,7 +163,8 @@ async def test_a_worker_converts_and_a_misfit_is_a_dead_letter_at_once(
     def deliver(to: Address, at: datetime) -> None:
         seen.append((to, at))
 
-    deliver.enqueue_many(database, [{"to": Address("Elm"), "at": at} for at in (NOW, "secret")])
+    unchecked = job(queue, convert=False)(deliver.function)
+    unchecked.enqueue_many(database, [{"to": Address("Elm"), "at": at} for at in (NOW, "secret")])
     async with running(Worker(deliver, unknown_jobs_wait=0)):
         await wait_until_settled(database, queue)
     assert seen == [(Address("Elm"), NOW)]
@@ -216,9 +217,11 @@ def test_what_cannot_be_stored_is_refused_before_the_transaction_fails(
     assert "secret" not in str(error.value)
 
 
-def test_a_programs_own_function_for_json_comes_first(database: psycopg.Connection, queue: str) -> None:
+def test_a_programs_own_function_for_json_comes_first_without_converting(
+    database: psycopg.Connection, queue: str
+) -> None:
     set_json_dumps(lambda value: json.dumps(value, default=float).encode(), database)
-    taking(Any, queue, convert=None).enqueue(database, Decimal("1.5"))
+    taking(Any, queue, convert=False).enqueue(database, Decimal("1.5"))
     assert stored_payload(database, queue) == {"x": 1.5}
 
 

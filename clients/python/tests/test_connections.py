@@ -275,7 +275,7 @@ async def test_a_function_can_run_the_statements(stack: AsyncExitStack, *, is_as
     connection.rollback()
     later = await done(sent.with_options(after=3600).enqueue(function, 1))
     ids = [
-        await done(sent.with_options(key="a", unique="x").enqueue(function, AWKWARD)),
+        await done(sent.with_options(key="a", unique_per_job="x").enqueue(function, AWKWARD)),
         *await done(sent.enqueue_many(function, [{"n": 1}, {"n": 2}], keys=["a", "a"])),
         await done(publish(function, queue, {"type": "Paid"}, key="a")),
     ]

@@ -50,7 +50,7 @@ async def test_three_workers_keep_a_schedule_alive_through_dead_letters(
 async def test_a_schedule_has_the_arguments_and_options_of_its_job(database: psycopg.Connection, queue: str) -> None:
     seen = {}
 
-    @job(queue, priority="low", convert=True)
+    @job(queue, priority="low")
     async def report(kind: str, since: date | None = None) -> None:
         seen[kind] = (since, current_job().headers.get("h"))
 
@@ -72,6 +72,15 @@ async def test_a_refusal_has_the_hint_of_the_database(database: psycopg.Connecti
         await Worker(job(queue, cron="0 0 3 * * *")(lambda: None)).run_until(URL, asyncio.sleep(60))
     assert refused.value.diag.message_hint
     assert refused.value.diag.message_hint in str(raised.value)
+
+
+async def test_only_the_database_judges_an_expression(database: psycopg.Connection, queue: str) -> None:
+    expressions = ["0 22-2 * * *", "0 9 * * FRI-MON", "0 9 * * * UTC+2", "CRON_TZ=Europe/Berlin 0 9 * * *"]
+    report = job(queue)(lambda: None)
+    for cron in expressions:
+        report.add_cron(cron, cron)
+    async with running(Worker(report)):
+        await wait_for(lambda: value(database, f"SELECT count(*) {SCHEDULES}", queue) == len(expressions))
 
 
 @pytest.mark.parametrize(("cron", "named"), [("61 * * * *", "61"), ("0 3 * * * Europe/Berlim", "Europe/Berlim")])

@@ -4,18 +4,19 @@ import asyncio
 import json
 import threading
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
-from conftest import BRIEF_WAIT, URL, retrying_jobs, running, value, wait_for, wait_until_settled
-from queen_jobs import Retry, StuckError, Worker, current_job, hooks, job, job_state
+from conftest import BRIEF_WAIT, URL, drain, retrying_jobs, running, value, wait_for, wait_until_settled
+from queen_jobs import Retry, StuckError, Subscriber, Worker, current_job, hooks, job, job_state
 from queen_jobs._common import log
 from queen_jobs._common.log import may_log_key
-from queen_jobs.testing import capture
+from queen_jobs.testing import capture, deliver
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
 
@@ -43,18 +44,65 @@ def test_logged_keys_follow_the_vectors(vector: dict[str, Any]) -> None:
     assert may_log_key(vector["key"]) == vector["shown"]
 
 
-async def test_the_log_names_a_dropped_argument_once_and_cannot_be_forged(
+async def test_the_log_names_an_unknown_argument_and_cannot_be_forged(
     database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    for _ in range(2):
-        push(database, queue, "task", {"dry\nrun": "hunter2"})
+    push(database, queue, "task", {"dry\nrun": "hunter2"})
     push(database, queue, "a\nERROR \x1b[2J", {})
     async with running(Worker(job(queue, name="task")(lambda: None), unknown_jobs_wait=BRIEF_WAIT)):
         await wait_until_settled(database, queue)
-    assert caplog.text.count(r"runs without its argument `dry\nrun`") == 1
+    assert r"unknown field `dry\nrun`" in caplog.text
     assert r"no handler for job type `a\nERROR \x1b[2J`" in caplog.text
     assert "hunter2" not in caplog.text
     assert all(message.isprintable() for message in caplog.messages)
+
+
+@dataclass
+class Address:
+    """An argument of the job in `arguments.json`."""
+
+    city: str
+
+
+@dataclass
+class Placed:
+    """An event with the arguments of that job."""
+
+    order: int
+    note: str | None = None
+    address: Address | None = None
+
+
+@pytest.mark.parametrize("vector", json.loads((VECTORS / "arguments.json").read_text()), ids=lambda one: one["title"])
+@pytest.mark.parametrize("convert", [True, False])
+def test_a_job_needs_a_parameter_for_each_argument_but_an_event_does_not(vector: dict[str, Any], convert: bool) -> None:
+    @job("q", convert=convert)
+    def ship(order: int, note: str | None = None, address: Address | None = None) -> None: ...
+
+    def handle(event: Placed) -> None: ...
+
+    unknown = vector["unknown"]
+    with pytest.raises(ValueError, match=f"^unknown field `{unknown}`$") if unknown else nullcontext():
+        assert ship.arguments(vector["payload"])["order"] == 7
+    subscriber = Subscriber("q", "g", convert=convert)
+    subscriber.on("*")(handle)
+    assert deliver(subscriber, vector["payload"])
+
+
+async def test_a_job_with_a_new_argument_waits_for_new_code(
+    database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
+) -> None:
+    runs = []
+    old = job(queue, name="refund")(lambda order: runs.append(("old", order)))
+    new = job(queue, name="refund")(lambda order, cents=0: runs.append(("new", order, cents)))
+    # A default is not stored, so old code can run that job.
+    new.enqueue_many(database, [{"order": 1}, {"order": 2, "cents": None}, {"order": 3, "cents": 500}])
+    async with running(Worker(old)):
+        await wait_for(lambda: len(attempts) >= 3)
+    assert sorted(runs) == [("old", 1), ("old", 2)]
+    await drain(database, Worker(new))
+    assert runs[2:] == [("new", 3, 500)]
+    assert value(database, "SELECT count(*) FROM queen.dlq(%s)", queue) == 0
 
 
 @pytest.mark.parametrize("vector", json.loads((VECTORS / "unique_keys.json").read_text()))
@@ -64,16 +112,15 @@ def test_keys_per_job_follow_the_vectors(database: psycopg.Connection, queue: st
 
 
 @pytest.mark.parametrize("vector", json.loads((VECTORS / "first_pauses.json").read_text()))
-def test_first_pauses_follow_the_vectors(vector: dict[str, Any], caplog: pytest.LogCaptureFixture) -> None:
+def test_first_pauses_follow_the_vectors(vector: dict[str, Any]) -> None:
     pause = Retry(first_pause=vector["first_pause"], max_pause=vector["max_pause"], jitter=0).pause(1)
     assert pause == vector["pause"]["python"]
-    assert ("is cut" in caplog.text) == (vector["max_pause"] is None and pause < vector["first_pause"])
 
 
 @pytest.mark.parametrize("after", [None, 3600])
 @pytest.mark.parametrize("is_captured", [True, False])
-def test_types_that_share_a_key_get_a_warning_and_can_be_kept_apart(
-    database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture, after: int | None, is_captured: bool
+def test_types_that_share_a_unique_key_are_kept_apart(
+    database: psycopg.Connection, queue: str, after: int | None, is_captured: bool
 ) -> None:
     def count(**options: Any) -> int:
         for name in ("welcome", "welcome", "invoice"):
@@ -82,34 +129,18 @@ def test_types_that_share_a_key_get_a_warning_and_can_be_kept_apart(
         return len(jobs) if is_captured else value(database, f"SELECT {stored}", queue, queue)
 
     with capture() if is_captured else database.cursor() as jobs:
-        assert (count(unique_per_job="secret"), caplog.text) == (2, "")
-        assert count(unique="secret") == 3
-    assert "the job `invoice` has the same `unique` as a job of another type" in caplog.text
-    assert "secret" not in caplog.text
+        assert count(unique_per_job="order-7") == 2
 
 
 def test_a_scheduled_job_holds_its_key_once_it_is_due(database: psycopg.Connection, queue: str) -> None:
-    task = job(queue)(lambda: None).with_options(unique="7")
+    task = job(queue)(lambda: None).with_options(unique_per_job="7")
     first = task.with_options(after=0).enqueue(database)
     while value(database, "SELECT count(*) FROM queen.timers WHERE queue = %s", queue):
         database.execute("CALL queen.run_timers()")
     assert task.enqueue(database) == first
-    task.with_options(unique="no\nid", key="k", after=365 * 86_400).enqueue(database)
+    task.with_options(unique_per_job="too long for an id " * 4000, key="k", after=365 * 86_400).enqueue(database)
     with capture():
         assert task.with_options(after=0).enqueue(database) == task.enqueue(database)
-
-
-def test_a_producer_is_warned_of_a_plain_value_of_the_wrong_type(caplog: pytest.LogCaptureFixture) -> None:
-    @job("q", convert=True)
-    def notify(pk: int, share: float | None = None) -> None: ...
-
-    with capture() as jobs:
-        notify.enqueue(jobs.connection, 7, 1)
-        assert caplog.text == ""
-        notify.enqueue(jobs.connection, "hunter2")
-    assert caplog.messages == [
-        "a worker with this code will refuse the job `notify`: field `pk` does not fit the type int"
-    ]
 
 
 async def test_a_thread_fails_at_its_time_limit_and_the_other_places_go_on(
@@ -201,8 +232,6 @@ async def test_a_thread_that_has_completed_its_job_does_not_fail_at_its_time_lim
 
 
 @pytest.mark.parametrize(("jitter", "is_share"), [(0, True), (1, True), (20, False), (-0.1, False)])
-def test_a_jitter_that_is_no_share_gets_a_warning(
-    jitter: float, is_share: bool, caplog: pytest.LogCaptureFixture
-) -> None:
-    assert Retry(jitter=jitter).jitter == jitter
-    assert ("from 0 to 1" not in caplog.text) == is_share
+def test_a_jitter_that_is_no_share_is_refused(jitter: float, is_share: bool) -> None:
+    with nullcontext() if is_share else pytest.raises(ValueError, match="from 0 to 1"):
+        assert Retry(jitter=jitter).jitter == jitter

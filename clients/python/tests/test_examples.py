@@ -338,7 +338,7 @@ with transaction.atomic():
     confirm.enqueue(-1)
     transaction.set_rollback(True)
 confirm.using(run_after=timezone.now() + timedelta(hours=1)).enqueue(-2)
-confirm.enqueue("secret")
+pytest.raises(TypeError, confirm.enqueue, "secret")
 result = asyncio.run(second_attempt.aenqueue(datetime(2030, 1, 1), UUID(int=1), UUID(int=2), n=3))
 open("job_id", "w").write(result.id)
 for error, call in [
@@ -371,6 +371,7 @@ def test_the_backend_follows_djangos_api(shop: Project) -> None:
     )
     for name in ["shop.lazy.found", "shop.tasks.confirm", "shop.tasks.no_task", "shop.gone.task", "this.s", "no_dot"]:
         shop.database.execute(push, [name])
+    shop.database.execute(push.replace("[]", '["secret"]'), ["shop.tasks.confirm"])
     with shop.start("manage.py", "queen_worker", f"--unknown-jobs-wait={BRIEF_WAIT}"):
         shop.wait_until_settled()
     assert f"got {job_id} 2030 [1, 2] {{'n': 3.0}}" in shop.log
@@ -522,10 +523,11 @@ def test_the_backend_has_the_results_that_django_describes(copy: Callable[..., P
     project = copy("django")
     shutil.copytree(Path(__file__).parent / "django_api", project.folder / "django_api")
     project.environment["DJANGO_SETTINGS_MODULE"] = "django_api.settings"
+    project.environment["VECTORS"] = str(ROOT / "crates/queen-jobs/vectors")
     service = project.environment["SERVICE_ROLE"] = f"web_{uuid4().hex}"
     project.database.execute(f"CREATE ROLE {service} IN ROLE queen_service ROLE {login}")
     try:
-        project.run("-m", "pytest", "django_api/results.py")
+        project.run("-m", "pytest", "django_api/results.py", "django_api/arguments.py")
     finally:
         project.database.execute(f"DROP ROLE {service}")
 

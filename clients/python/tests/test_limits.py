@@ -19,9 +19,13 @@ PRIORITIES = json.loads((Path(__file__).parents[3] / "crates/queen-jobs/vectors/
 
 
 @pytest.mark.parametrize("vector", PRIORITIES, ids=lambda vector: vector["title"])
-def test_priorities_are_stored_as_by_all_clients(database: psycopg.Connection, queue: str, vector: Any) -> None:
+def test_priorities_are_stored_as_by_all_clients(
+    database: psycopg.Connection, queue: str, vector: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The vectors have the key without the job's type.
+    monkeypatch.setattr("queen_jobs._producer.enqueue.key_per_job", lambda _, text: text)
     task = job(queue, priority=vector["default"])(lambda: None)
-    task = task.with_options(priority=vector["priority"], key=vector["key"], after=3600, unique="sync")
+    task = task.with_options(priority=vector["priority"], key=vector["key"], after=3600, unique_per_job="sync")
     if vector["stored"] is None:
         with pytest.raises(ValueError, match="cannot be urgent or low"):
             task.enqueue(database)

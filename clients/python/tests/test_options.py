@@ -14,6 +14,8 @@ import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Fatal, Worker, cancel, current_job, job
+from queen_jobs._producer.unique import timer_key
+from queen_jobs.testing import capture
 
 TIMER_KEYS = json.loads((Path(__file__).parents[3] / "crates/queen-jobs/vectors/timer_keys.json").read_text())
 NEXT_MONTH = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30)
@@ -51,23 +53,20 @@ def test_an_option_can_be_replaced_or_removed(database: psycopg.Connection, queu
     assert count(database, queue) == 1
 
 
-def test_a_time_without_a_zone_is_the_sessions_and_warns(
-    database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
-) -> None:
+@pytest.mark.parametrize("at", [NEXT_MONTH.replace(tzinfo=None), NEXT_MONTH.date()], ids=["naive", "date"])
+def test_a_time_without_a_zone_is_refused(database: psycopg.Connection, queue: str, at: Any) -> None:
     database.execute("SET TimeZone = 'Asia/Shanghai'")
-    chosen = task.with_options(queue=queue, unique="u")
-    chosen.with_options(at=NEXT_MONTH).enqueue(database)
-    assert not caplog.text
-    chosen.with_options(at=NEXT_MONTH.replace(tzinfo=None)).enqueue(database)
-    assert timer(database, queue, "deliver_at") == NEXT_MONTH - timedelta(hours=8)
-    assert "the session's was used: Asia/Shanghai" in caplog.text
+    with pytest.raises(ValueError, match="`at` must be a datetime with a time zone"):
+        task.with_options(queue=queue, at=at).enqueue(database)
+    task.with_options(queue=queue, at=NEXT_MONTH.astimezone()).enqueue(database)
+    assert timer(database, queue, "deliver_at") == NEXT_MONTH
 
 
 @pytest.mark.parametrize(("until", "stored"), [(None, 2), ("started", 3)])
 def test_a_unique_job_is_stored_once_for_each_key(
     database: psycopg.Connection, queue: str, until: Any, stored: int
 ) -> None:
-    unique = task.with_options(queue=queue, unique="sync", unique_until=until, key="ada")
+    unique = task.with_options(queue=queue, unique_per_job="sync", unique_until=until, key="ada")
     first = unique.enqueue(database)
     assert unique.enqueue(database) == first
     database.execute("SELECT queen.pop(%s)", [queue])
@@ -77,9 +76,13 @@ def test_a_unique_job_is_stored_once_for_each_key(
 
 
 @pytest.mark.parametrize("vector", TIMER_KEYS, ids=lambda vector: vector["title"])
-def test_timer_keys_are_those_of_all_libraries(database: psycopg.Connection, queue: str, vector: Any) -> None:
-    task.with_options(queue=queue, after=60, key=vector["partition"], unique=vector["unique"]).enqueue(database)
-    assert timer(database, queue, "timer_key") == vector["timer_key"]
+def test_timer_keys_are_those_of_all_libraries(vector: Any) -> None:
+    assert timer_key(vector["partition"], vector["unique"]) == vector["timer_key"]
+
+
+def test_a_scheduled_unique_job_is_named_by_its_key_and_its_type(database: psycopg.Connection, queue: str) -> None:
+    task.with_options(queue=queue, after=60, key="ada", unique_per_job="sync").enqueue(database)
+    assert json.loads(timer(database, queue, "timer_key")) == ["ada", 'job:["task","sync"]']
 
 
 async def test_a_job_past_its_deadline_does_not_start(database: psycopg.Connection, queue: str) -> None:
@@ -104,9 +107,10 @@ def test_a_job_is_cancelled_for_a_group(database: psycopg.Connection, queue: str
     [
         ({"delay": 1}, "unknown option `delay`; there are after, "),
         ({"after": 1, "at": NEXT_MONTH}, "only one of"),
-        ({"unique": "u", "transaction_id": "t"}, "only with `after` or `at`"),
-        ({"unique": "u", "unique_until": "done"}, '"settled" or "started"'),
-        ({"unique_until": "started"}, "needs `unique_per_job` or `unique`"),
+        ({"unique_per_job": "u", "transaction_id": "t"}, "only with `after` or `at`"),
+        ({"unique_per_job": "u", "unique_until": "done"}, '"settled" or "started"'),
+        ({"unique_until": "started"}, "needs `unique_per_job`"),
+        ({"unique": "u"}, "no option `unique`; use `unique_per_job`"),
         ({"deadline": datetime(2030, 1, 1)}, "with a time zone"),
     ],
 )
@@ -115,7 +119,7 @@ def test_wrong_options_are_refused(database: psycopg.Connection, options: Any, e
         task.with_options(**options).enqueue(database)
 
 
-@pytest.mark.parametrize("option", ["unique", "transaction_id"])
+@pytest.mark.parametrize("option", ["unique_per_job", "transaction_id"])
 def test_many_jobs_cannot_share_an_id(database: psycopg.Connection, option: Any) -> None:
     with pytest.raises(ValueError, match="only one of the jobs"):
         task.with_options(**{option: "x"}).enqueue_many(database, [{"n": 1}, {"n": 2}])
@@ -142,8 +146,10 @@ def test_a_decorated_generator_fails_unless_its_decorator_runs_it() -> None:
         yield 1
 
     assert job("queue")(wraps(numbers)(lambda: list(numbers())))() == [1]
-    with pytest.raises(Fatal, match="contains `yield`"):
-        job("queue")(wraps(numbers)(lambda: numbers()))()
+    with capture() as jobs:
+        job("queue")(wraps(numbers)(lambda: numbers())).enqueue(jobs.connection)
+        with pytest.raises(Fatal, match="contains `yield`"):
+            jobs.run()
 
 
 def test_a_timeout_can_be_a_timedelta() -> None:
@@ -152,12 +158,17 @@ def test_a_timeout_can_be_a_timedelta() -> None:
     assert job("queue", timeout=timedelta(minutes=2))(slow).timeout == 120
 
 
+def is_first_time() -> bool:
+    with psycopg.connect(URL) as connection:
+        return current_job().first_time(connection)
+
+
 @pytest.mark.parametrize("cause", [str(uuid4()), "order-7"])
 async def test_a_producers_causation_id_does_not_join_jobs(
     database: psycopg.Connection, queue: str, cause: str
 ) -> None:
     firsts = []
-    book = job(queue)(lambda: firsts.append(current_job().first_time(database)))
+    book = job(queue)(lambda: firsts.append(is_first_time()))
     book.with_options(headers={"x-causation-id": cause}).enqueue_many(database, [{}, {}])
     async with running(Worker(book)):
         await wait_until_settled(database, queue)
@@ -171,7 +182,7 @@ async def test_first_time_is_true_once_in_each_group(database: psycopg.Connectio
     @job(queue)
     def placed() -> None:
         seen = firsts[current_job().group]
-        seen.append(current_job().first_time(database))
+        seen.append(is_first_time())
         if current_job().group == "mail" and len(seen) == 1:
             raise Fatal("no mailbox")
 

@@ -13,7 +13,7 @@ import psycopg
 import pytest
 
 from conftest import URL, running, wait_for, wait_until_settled
-from queen_jobs import Fatal, JobError, NoResultError, Worker, cancel, current_job, job, job_result
+from queen_jobs import Fatal, JobError, NoResultError, Retry, Worker, cancel, current_job, job, job_result
 from queen_jobs._worker import progress
 from queen_jobs._worker.connection import WorkerConnection
 from queen_jobs.testing import capture
@@ -231,7 +231,7 @@ def test_wrong_input_is_refused_before_a_statement(database: psycopg.Connection,
 
 
 async def test_captured_jobs_have_results() -> None:
-    @job("captured", keep_result=True)
+    @job("captured", keep_result=True, retry=Retry(attempts=1))
     async def bill(kind: str) -> Invoice:
         current_job().progress(kind)
         if kind == "completes":
@@ -248,4 +248,4 @@ async def test_captured_jobs_have_results() -> None:
         assert bill.result(jobs.connection, uuid4()).state == "unknown"
     assert (returned.value, completed.value, dead.progress) == (INVOICE, INVOICE, "fails")
     assert "type object" in reason(odd)
-    assert "dead (KeyError" in reason(dead)
+    assert "dead (max attempts (1) exhausted after attempt 1: KeyError" in reason(dead)

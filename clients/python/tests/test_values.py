@@ -163,19 +163,20 @@ def test_captured_jobs_and_results_are_converted_like_the_arguments_in_a_worker(
 
 
 @pytest.mark.parametrize("vector", vectors("keys"), ids=lambda vector: vector["title"])
-def test_keys_have_one_spelling(
-    vector: dict[str, Any], database: psycopg.Connection, queue: str, warnings: Any
-) -> None:
+def test_keys_have_one_spelling(vector: dict[str, Any], database: psycopg.Connection, queue: str) -> None:
     key = {"text": str, "uuid": UUID, "enum": Enum("Region", {"EU": "eu"})}.get(vector["kind"], json.loads)(
         vector["given"]
     )
     task = job(queue)(lambda: None)
-    publish(database, queue, {}, key=key)
-    task.with_options(key=key).enqueue(database)
-    task.enqueue_many(database, [{}], keys=[key])
-    stored = value(database, "SELECT array_agg(partition) FROM queen.messages(%s)", queue)
-    assert stored == [vector["stored"] or vector["python"]] * 3
-    assert warnings.text.count("a key of the type") == (vector["stored"] is None)
+    for store in (
+        lambda: publish(database, queue, {}, key=key),
+        lambda: task.with_options(key=key).enqueue(database),
+        lambda: task.enqueue_many(database, [{}], keys=[key]),
+    ):
+        with nullcontext() if vector["stored"] else pytest.raises(TypeError, match=r"pass str\(key\)"):
+            store()
+    if vector["stored"]:
+        assert value(database, "SELECT array_agg(partition) FROM queen.messages(%s)", queue) == [vector["stored"]] * 3
 
 
 def test_each_job_can_have_its_own_key() -> None:

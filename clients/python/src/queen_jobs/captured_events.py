@@ -11,6 +11,7 @@ from uuid import UUID, uuid4
 from ._events.batch import ALL_TYPES
 from ._values.encode import encode_event
 from ._values.event_types import type_in_http_header, type_of
+from ._worker.unrun import refuse_unrun
 from .context import Context, current
 from .event_lease import BatchEvent
 from .subscriber import Subscriber
@@ -57,6 +58,5 @@ def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[boo
 async def adeliver(subscriber: Subscriber, event: object) -> bool:
     """Do the same as `deliver` in an async test."""
     with calling_handler(subscriber, event) as (is_handled, result):
-        if inspect.isawaitable(result):
-            await result
+        refuse_unrun(await result if inspect.isawaitable(result) else result)
     return is_handled

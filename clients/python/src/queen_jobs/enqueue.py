@@ -24,7 +24,6 @@ class Options(TypedDict, total=False):
     at: datetime | None
     key: Key | None
     priority: Priority | None
-    unique: str | None
     unique_per_job: str | None
     unique_until: Literal["settled", "started"] | None
     transaction_id: str | None

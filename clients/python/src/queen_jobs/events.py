@@ -10,6 +10,8 @@ from ._drivers.base import Driver
 from ._drivers.registry import driver_of
 from ._producer.enqueue import ONE_ID, push_statement, tell_outcome
 from ._testing.recorder import recorders
+from ._values.checks import check_keys
+from ._values.declared import ANY
 from ._values.encode import encode, encode_event
 from ._values.keys import key_text
 from .connections import AsyncConnection, AsyncQuery, Connection, Query
@@ -50,6 +52,7 @@ def publish(
     driver, payload = driver_of(connection, "queen_jobs.publish"), encode_event(event, options.get("headers"))
     if not payload.startswith("{"):
         raise TypeError("an event is a dict, a dataclass or a model; publish several one by one")
+    check_keys(event, ANY, "event")
     return tell_outcome(driver, lambda announced: _send(driver, queue, payload, options, announced))
 
 
@@ -71,4 +74,4 @@ def _send(
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: recorder.publish(argument))
-    return driver.fetch(push_statement(ONE_ID, argument), argument, lambda result: UUID(result[0][0]))
+    return driver.fetch(push_statement(ONE_ID, argument), argument, lambda result: UUID(result[0]))

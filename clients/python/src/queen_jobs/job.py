@@ -9,17 +9,20 @@ from typing import Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
 from ._common.input import UNSET, Unset, seconds
+from ._drivers.psycopg import encoder
 from ._drivers.registry import driver_of
 from ._producer.enqueue import merge, push, schedule
 from ._producer.flow import open_flow
-from ._values.decode import Parameters
+from ._values.checks import encode_arguments
+from ._values.declared import Declared
+from ._values.decode import Parameters, refuse_unknown
 from ._values.keys import Key
 from ._worker.schedules_and_rates import Rate, Schedule, read_rate
 from ._worker.settlement import Settlement, settle
 from .connections import AsyncConnection, AsyncQuery, Connection, Query
 from .context import Context
 from .enqueue import Options, Priority
-from .policy import Fatal, Retry
+from .policy import Retry
 from .result import JobResult, Reader, Timeout
 
 P = ParamSpec("P")
@@ -34,19 +37,6 @@ def is_generator(function: Callable[..., object]) -> bool:
     """Return whether calling a function would only make a generator, and run none of its lines."""
     candidates = (function, type(function).__call__)
     return any(inspect.isgeneratorfunction(f) or inspect.isasyncgenfunction(f) for f in candidates)
-
-
-def _refusing_generators(function: Callable[P, R]) -> Callable[P, R]:
-    """Guard a generator function with a decorator. Only a call shows whether the decorator runs the generator."""
-
-    @functools.wraps(function)
-    def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        result = function(*args, **kwargs)
-        if inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise Fatal("the function contains `yield`, so the call has not run it")
-        return result
-
-    return call
 
 
 class Job(Generic[P, R]):
@@ -89,15 +79,13 @@ class Job(Generic[P, R]):
             raise TypeError(f"the job `{name}` has parameters without names, but its arguments are stored by name")
         if is_generator(function):
             raise TypeError(f"the job `{name}` contains `yield`, so a call would not run it")
-        if is_generator(inspect.unwrap(function)) and not self.is_async:
-            self.function = _refusing_generators(function)
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function at once."""
         return self.function(*args, **kwargs)
 
-    def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
-        """Return the payload's members that the function knows. Raise `ValueError` if they do not fit.
+    def arguments(self, payload: Any, *, convert: bool = True) -> dict[str, Any]:
+        """Return the function's arguments. Raise `ValueError` if they do not fit, or if the payload has further ones.
 
         `convert` applies if the job has made no choice.
         """
@@ -106,20 +94,28 @@ class Job(Generic[P, R]):
         if not isinstance(payload, dict):
             raise ValueError("the payload is not an object")
         parameters = self._parameters.signature.parameters
+        refuse_unknown(payload, parameters)
         for name, parameter in parameters.items():
             if name not in payload and parameter.default is parameter.empty:
                 raise ValueError(f"missing field `{name}`")
         if convert if self.convert is None else self.convert:
-            return {name: self._parameters.convert(name, payload[name]) for name in parameters if name in payload}
+            return {name: self._parameters.convert_one(name, payload[name]) for name in parameters if name in payload}
         return {name: payload[name] for name in parameters if name in payload}
+
+    def encode_payload(self, payload: Mapping[str, Any], connection: object) -> str:
+        """Return the JSON of the arguments. Raise `TypeError` if a worker would not get them as they are."""
+        if self.convert is False:
+            return encoder(connection)(payload)
+        return encode_arguments(self.name, self._parameters, payload, lambda: encoder(connection))
+
+    @property
+    def result_type(self) -> Declared | None:
+        """The type as which `result` returns the value, unless that is plain JSON."""
+        return self._parameters.declared("return") if self.keep_result and self.convert is not False else None
 
     def for_payload(self, payload: Any) -> "Job[P, R]":
         """Return the job that runs this payload, which may choose other options."""
         return self
-
-    def dropped_arguments(self, payload: Mapping[str, Any]) -> Iterable[str]:
-        """Return the members of a payload that `arguments` leaves out."""
-        return payload.keys() - self._parameters.signature.parameters.keys()
 
     def settle_failure(self, context: Context, error: BaseException) -> Settlement:
         """Return the result of an attempt that ended with this exception."""
@@ -128,14 +124,13 @@ class Job(Generic[P, R]):
     def with_options(self, **options: Unpack[Options]) -> "Job[P, R]":
         """Return the same job with options for `enqueue`. Earlier options stay, unless you pass `None` for them.
 
-        - `after`, `at`: run the job after this `timedelta` or number of seconds, or at this time.
+        - `after`, `at`: run the job after this `timedelta` or number of seconds, or at this `datetime` with a zone.
         - `key`: put the job into the partition with this name, for example that of a customer. Its jobs keep their
           order only for a worker with `ordered=True`.
         - `priority`: `"urgent"` jobs start before all others of the queue, and `"low"` ones when no other can. Only
-          `"normal"` jobs can have a `key`. `unique` and `transaction_id` hold within a priority.
+          `"normal"` jobs can have a `key`. `unique_per_job` and `transaction_id` hold within a priority.
         - `unique_per_job`: store no job while one of this type with the same text and `key` waits or runs, and return
           the id of that one. With `after` or `at`, replace the scheduled job instead.
-        - `unique`: the same, among all jobs of the queue.
         - `unique_until="started"`: while a unique job runs, another one can wait.
         - `transaction_id`: enqueue the job only if the queue has had no job with this id and `key` in the last hour
           (queue option `dedupWindowSeconds`). So a program can safely enqueue again after a lost connection.
@@ -156,7 +151,9 @@ class Job(Generic[P, R]):
         Each worker that you create afterwards with this job keeps the schedule alive, and there is one job for each
         time. The name is unique in the queue. Without a worker, the schedule ends after two more runs.
         """
-        self.schedules.append(schedule(self, name, cron, self._parameters.signature.bind(*args, **kwargs).arguments))
+        self.schedules.append(schedule(self, name, cron, self._payload(args, kwargs)))
+        # The module may still be loading, and define a class of the annotations later.
+        self._parameters.forget_annotations()
 
     @overload
     def enqueue(self, connection: Connection | Query, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
@@ -170,14 +167,12 @@ class Job(Generic[P, R]):
         """Enqueue a call of the function with these arguments, and return the id of the job.
 
         The job exists when the connection's transaction commits. With an async connection, await the result.
+        Raises `TypeError` for an argument that the function would not get as it is.
         """
         return push("enqueue", connection, self, [self._payload(args, kwargs)], lambda ids: ids[0])
 
     def _payload(self, args: Iterable[Any], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
-        payload = self._parameters.signature.bind(*args, **kwargs).arguments
-        if self.convert:
-            self._parameters.warn_of_misfits(self.name, payload)
-        return payload
+        return self._parameters.signature.bind(*args, **kwargs).arguments
 
     @overload
     def enqueue_many(
@@ -206,8 +201,8 @@ class Job(Generic[P, R]):
 
         `keys` has a key for each job. With `None` in it, that job has the key of `with_options`, if any.
         """
-        if any(self.options.get(name) is not None for name in ("unique", "unique_per_job", "transaction_id")):
-            raise ValueError("with `unique` or `transaction_id`, only one of the jobs would be stored; use `enqueue`")
+        if any(self.options.get(name) is not None for name in ("unique_per_job", "transaction_id")):
+            raise ValueError("with `unique_per_job` or `transaction_id`, only one of the jobs is stored; use `enqueue`")
         payloads = [self._parameters.signature.bind(**call).arguments for call in calls]
         if isinstance(keys, str | bytes):
             raise TypeError("`keys` is a list with a key for each job; for one key, use with_options(key=…)")
@@ -364,8 +359,8 @@ def job(
       interrupted. Any other sees `should_stop`, and keeps its slot until it returns, also beside the next attempt.
       A command with `--processes` ends both kinds.
       The default is the worker's `timeout`, or else an hour. `None` turns off only that hour, and `math.inf` both.
-    - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
-      decides: the commands do, and `Worker` does not.
+    - `convert=False` gives the function plain JSON, and lets `enqueue` store any arguments that JSON can hold. By
+      default, the worker restores the arguments by their annotations, and `enqueue` checks that it can.
     - `priority` applies unless `with_options` sets another one.
     - `rate=(14, 1)` starts at most 14 jobs of the queue in any second. See `rates` of `Worker`.
     - `cron` is a schedule with the job's name. For a function with parameters, use `Job.add_cron`.

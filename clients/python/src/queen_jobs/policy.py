@@ -5,7 +5,6 @@ from datetime import timedelta
 from random import random
 
 from ._common.input import seconds
-from ._common.log import warn_once
 
 COMMITTED_EARLY_TEXT = (
     "the handler committed early: it committed or rolled back the transaction of once itself, so a part of its work "
@@ -57,6 +56,7 @@ class Retry:
 
     By default, a job gets 13 attempts in about an hour. The pauses are 1, 2, 4, 8 seconds and so on, at most an hour.
     Each pause varies randomly by up to 20 %, so that jobs that failed together are not tried again together.
+    A `first_pause` of more than an hour is also the default of `max_pause`.
     """
 
     attempts: int = 13
@@ -77,12 +77,9 @@ class Retry:
         if attempts is None:
             attempts = Retry.attempts
         if max_pause is None:
-            max_pause = Retry.max_pause
-            if seconds(first_pause) > max_pause:
-                warning = "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too"
-                warn_once(warning, f"{seconds(first_pause):g}", f"{max_pause:g}")
+            max_pause = max(Retry.max_pause, seconds(first_pause))
         if isinstance(jitter, int | float) and not 0 <= jitter <= 1:
-            warn_once("a jitter is a share of the pause from 0 to 1, such as 0.2 for 20 %%, but got %s", str(jitter))
+            raise ValueError(f"a jitter is a share of the pause from 0 to 1, such as 0.2 for 20 %, but got {jitter}")
         pauses = {"first_pause": seconds(first_pause), "max_pause": seconds(max_pause)}
         vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter)
 

@@ -50,7 +50,7 @@ class Subscriber:
     - `rate=(14, 1)`: at most 14 events in any second, over all processes of the group.
     - `ignore`: types to ignore, although the group has had a handler for them, or has one for `*`.
     - `type_at`: where the payload has the type, such as `"meta.kind"` or `["meta", "kind"]`.
-    - The other options are those of `Worker`. `convert` is true.
+    - The other options are those of `Worker`.
     """
 
     def __init__(
@@ -114,7 +114,7 @@ class Subscriber:
         """Return a worker for the handlers. These options win over those of the subscriber."""
         if not self.handlers:
             raise ValueError(f"the subscriber `{self.group}` has no handler; add one with its decorator `on`")
-        chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
+        chosen: WorkerOptions = {**self.options, **_checked(options)}
         worker = EventWorker(*self.handlers.values(), group=self.group, **chosen)
         types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
         worker.declaration = {**types, **self._limits, **self._optional, "rate": self._rate}

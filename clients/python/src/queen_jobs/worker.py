@@ -84,7 +84,7 @@ class Worker:
       Retries count, too. It wins over `@job(rate=…)`. The limit is stored with the queue, until a worker sets 0 jobs.
     - `around`: returns a context manager that the worker enters around each job, in the job's own thread or task. For
       an async job, it may be an async one.
-    - `convert`: convert the arguments of all jobs by their annotations.
+    - `convert`: pass false to give the jobs plain JSON, instead of the types of their annotations.
     - `lookup`: finds the jobs by name, instead of a list of jobs.
     - `schedules`: the schedules of the jobs that `lookup` finds.
     - `command_defaults`: new queues get no copies of dead letters, and keep finished jobs for 7 days.
@@ -108,7 +108,7 @@ class Worker:
         keep_finished: float | timedelta | None = None,
         rates: Mapping[str, Rate] | None = None,
         around: Around | None = None,
-        convert: bool = False,
+        convert: bool = True,
         lookup: JobLookup | None = None,
         schedules: Sequence[Schedule] = (),
         command_defaults: bool = False,

@@ -153,6 +153,7 @@ def test_django_can_import_the_stored_class_of_a_timeout(path: str) -> None:
 
 
 def test_a_task_that_ends_without_an_exception_of_its_own_has_failed() -> None:
+    unchecked = Backend("default", {"OPTIONS": {"KEEP_RESULTS": True, "CONVERT": False}})
     cancelled = unserved.enqueue()
     cancel(connection, "unserved", cancelled.id)
     cancelled.refresh()
@@ -160,7 +161,7 @@ def test_a_task_that_ends_without_an_exception_of_its_own_has_failed() -> None:
     for result, error, text in [
         (cancelled, NoResultError, "cancelled by"),
         (finished(expired), NoResultError, "deadline"),
-        (finished(tasks.fail.enqueue(7)), NoResultError, "field `kind`"),
+        (finished(unchecked.enqueue(tasks.fail, [7], {})), NoResultError, "field `kind`"),
         (finished(tasks.hang.enqueue()), JobError, "took longer"),
     ]:
         assert result.status == "FAILED"

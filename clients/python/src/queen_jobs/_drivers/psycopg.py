@@ -2,7 +2,6 @@
 
 import inspect
 import json
-from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import Any
@@ -12,7 +11,7 @@ from psycopg.adapt import PyFormat
 from psycopg.rows import scalar_row
 from psycopg.types.json import Jsonb
 
-from .._values.encode import encode
+from .._values.encode import Encoder, encode
 from .base import NO_OPERATION, Adapter, Driver, Statement, Transaction, enter, is_instance, resolved
 
 
@@ -43,11 +42,12 @@ async def _execute_async(connection: Any, sql: str, argument: str) -> Any:
     return await (await cursor.execute(for_cursor(cursor, sql), [argument])).fetchone()
 
 
-def encoder(connection: object) -> Callable[[object], str]:
+def encoder(connection: object) -> Encoder:
     """Return `encode` for a connection. With psycopg 3, the function chosen with `set_json_dumps` comes first."""
     if not isinstance(connection, psycopg.BaseConnection):
         return encode
-    return partial(encode, dumper=connection.adapters.get_dumper(Jsonb, PyFormat.TEXT)(Jsonb, connection))
+    dumper = connection.adapters.get_dumper(Jsonb, PyFormat.TEXT)(Jsonb, connection)
+    return encode if getattr(dumper, "dumps", None) is json.dumps else partial(encode, dumper=dumper)
 
 
 class _PsycopgTransaction(Transaction):

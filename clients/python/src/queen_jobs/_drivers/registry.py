@@ -75,8 +75,3 @@ def _find_driver(connection: Any) -> Driver:
         f"or a function with the two required parameters (statement, argument), but got {given}. "
         "If you have a pool or an engine, take a connection from it"
     )
-
-
-def is_idle(connection: Any) -> bool:
-    """Return whether a connection that has just run a statement is known to be outside a transaction."""
-    return adapter_of(connection).is_idle(connection)

@@ -1,14 +1,14 @@
 """The jobs and the worker that a `Subscriber` makes of its handlers."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import is_dataclass
-from typing import Any, ClassVar, get_origin
+from typing import Any, get_origin
 from weakref import WeakSet
 
 from ..job import Job
 from ..worker import Worker
 from .batch import ALL_TYPES
-from .duplicate_subscribers import warn_of_duplicate
+from .duplicate_subscribers import refusing_duplicates
 
 subscribed_functions: WeakSet[Callable[..., Any]] = WeakSet()
 """The functions that `on` has got. `once` refuses them, because the subscriber would not call its wrapper."""
@@ -35,14 +35,10 @@ class Handler(Job[..., Any]):
         if self.batch and (is_dataclass(annotation) or hasattr(annotation, "model_fields") or annotation is dict):
             raise TypeError(f"with `batch`, the handler of `{self.name}` must take a list")
 
-    def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
-        """Raise `ValueError` if the payload does not fit the annotation."""
+    def arguments(self, payload: Any, *, convert: bool = True) -> dict[str, Any]:
+        """Raise `ValueError` if the payload does not fit the annotation. It may have members for other services."""
         name = next(iter(self._parameters.signature.parameters))
         return {name: self._parameters.convert(name, payload) if convert else payload}
-
-    def dropped_arguments(self, payload: Mapping[str, Any]) -> Iterable[str]:
-        """Return nothing: an event has members for other services."""
-        return ()
 
 
 class EventWorker(Worker):
@@ -50,16 +46,10 @@ class EventWorker(Worker):
 
     reads_events = True
     declaration: dict[str, object]
-    _running: ClassVar[list["EventWorker"]] = []
 
     async def run_until(self, database: str, stop: Awaitable[object]) -> None:
-        self._running.append(self)
-        try:
-            for other in self._running.copy():
-                warn_of_duplicate(self, other)
+        with refusing_duplicates(self, database):
             await super().run_until(database, stop)
-        finally:
-            self._running.remove(self)
 
     def find_job(self, name: str) -> Job[..., Any] | None:
         return self.jobs.get(name) or self.jobs.get(ALL_TYPES)

@@ -8,17 +8,16 @@ from uuid import UUID
 
 from .. import hooks
 from .._common.input import read_id, seconds
-from .._common.log import logger
 from .._drivers.base import Driver
 from .._drivers.psycopg import encoder
 from .._drivers.registry import driver_of
 from .._testing.recorder import recorders
-from .._values.encode import encode
+from .._values.encode import dump, encode
 from .._values.keys import Key, key_text
 from .._worker.schedules_and_rates import Schedule
 from ..enqueue import Options, Priority
 from ..hooks import NewJob
-from .unique import key_per_job, timer_key, warn_of_other_type
+from .unique import key_per_job, timer_key
 
 T = TypeVar("T")
 
@@ -31,8 +30,8 @@ SELECT {result} FROM queen.push_items(CAST(
 $1
        AS text){conversion})"""
 
-ONE_ID = """concat('[["', message_id, '"]]')"""
-DETAILS = "json_build_array(coalesce(json_agg(message_id), '[]'), current_setting('TimeZone'), min(status))::text"
+ONE_ID = """concat('["', message_id, '"]')"""
+ALL_IDS = "coalesce(json_agg(message_id), '[]')::text"
 
 
 class Enqueueable(Protocol):
@@ -42,7 +41,6 @@ class Enqueueable(Protocol):
     queue: str
     options: Options
     priority: Priority
-    convert: bool | None
     shows_payload: bool
     skip_if_unfinished: bool
     flow_name: str | None
@@ -50,15 +48,21 @@ class Enqueueable(Protocol):
     keeps_members: bool
     stops_on_failure: bool | None
 
+    def encode_payload(self, payload: Mapping[str, Any], connection: object) -> str:
+        """Return the JSON of the arguments. Raise `TypeError` if a worker would not get them as they are."""
+
 
 def merge(earlier: Options, later: Options) -> Options:
     """Return the earlier options with the later ones on top. Raise an error if the later ones are wrong."""
+    if "unique" in later:
+        raise TypeError(
+            "there is no option `unique`; use `unique_per_job`, which compares only the jobs of one type, so that a "
+            "job cannot be dropped because of one of another type"
+        )
     if unknown := later.keys() - Options.__optional_keys__:
         raise TypeError(f"unknown option `{min(unknown)}`; there are {', '.join(sorted(Options.__optional_keys__))}")
     if later.get("after") is not None and later.get("at") is not None:
         raise ValueError("a job can have only one of `after` and `at`")
-    if later.get("unique") is not None and later.get("unique_per_job") is not None:
-        raise ValueError("a job can have only one of `unique` and `unique_per_job`")
     if later.get("unique_until") not in (None, "settled", "started"):
         raise ValueError('`unique_until` must be "settled" or "started"')
     if later.get("priority") not in (None, *PARTITIONS):
@@ -68,9 +72,9 @@ def merge(earlier: Options, later: Options) -> Options:
     except (TypeError, ValueError):
         # The database's error would abort the caller's transaction.
         raise TypeError("`after` must be a timedelta or a number of seconds") from None
-    deadline = later.get("deadline")
-    if deadline is not None and (not isinstance(deadline, datetime) or deadline.utcoffset() is None):
-        raise ValueError("`deadline` must be a datetime with a time zone")
+    for name in ("at", "deadline"):
+        if (time := later.get(name)) is not None and (not isinstance(time, datetime) or time.utcoffset() is None):
+            raise ValueError(f"`{name}` must be a datetime with a time zone; for local time, call its astimezone()")
     merged = earlier | later
     if (flow := later.get("flow")) is not None:
         merged["flow"] = read_id(flow, "flow")
@@ -78,10 +82,6 @@ def merge(earlier: Options, later: Options) -> Options:
         merged["at"] = None
     if later.get("at") is not None:
         merged["after"] = None
-    if later.get("unique") is not None:
-        merged.pop("unique_per_job", None)
-    if later.get("unique_per_job") is not None:
-        merged.pop("unique", None)
     return merged
 
 
@@ -106,6 +106,11 @@ def _envelope(job: Enqueueable) -> dict[str, str]:
     return {"job_type": job.name} | ({"correlation_id": str(correlation_id)} if correlation_id else {})
 
 
+def _body_start(job: Enqueueable) -> str:
+    """Return the JSON of a job up to its arguments."""
+    return f'{dump(_envelope(job))[:-1]}, "payload": '
+
+
 def _headers(job: Enqueueable) -> dict[str, Any]:
     return dict(job.options.get("headers") or {}) | ({"x-show-payload": "true"} if job.shows_payload else {})
 
@@ -114,29 +119,29 @@ def schedule(job: Enqueueable, name: str, cron: str, payload: Mapping[str, Any])
     """Return the schedule that enqueues a job with its options."""
     if not all(isinstance(text, str) and text.strip() for text in (name, cron)):
         raise ValueError('a schedule needs a name, and a cron expression such as "0 3 * * * Europe/Berlin"')
-    for option in ("after", "at", "deadline", "flow", "transaction_id", "unique", "unique_per_job", "unique_until"):
+    for option in ("after", "at", "deadline", "flow", "transaction_id", "unique_per_job", "unique_until"):
         if job.options.get(option) is not None:
             raise ValueError(f"the schedule `{name}` cannot have the option `{option}`")
     headers = _headers(job) | ({"x-skip-if-unfinished": True} if job.skip_if_unfinished else {})
-    content = {"body": {**_envelope(job), "payload": payload}, "headers": headers or None}
+    content = (
+        f'{{"body": {_body_start(job)}{job.encode_payload(payload, None)}}}, "headers": {encode(headers or None)}}}'
+    )
     partition = _partition(job)
-    return Schedule(job.queue, name, cron, "Default" if partition is None else partition, encode(content))
+    return Schedule(job.queue, name, cron, "Default" if partition is None else partition, content)
 
 
 def _push_arguments(job: Enqueueable, own_key: Key | None = None) -> dict[str, Any]:
     queue, key, options = job.queue, _partition(job, own_key), job.options
     after, at = options.get("after"), options.get("at")
-    unique, transaction_id = _text(options.get("unique")), _text(options.get("transaction_id"))
+    transaction_id = _text(options.get("transaction_id"))
     arguments: dict[str, Any] = {"queue": queue, "partition": key, "transactionId": transaction_id, "deliverAt": at}
     arguments["flowId"] = options.get("flow")
-    if unique is not None:
-        arguments["checkJobType"] = True
-    elif (per_job := _text(options.get("unique_per_job"))) is not None:
-        unique = key_per_job(job.name, per_job)
+    per_job = _text(options.get("unique_per_job"))
+    unique = None if per_job is None else key_per_job(job.name, per_job)
     until = {"transactionId": unique, "uniqueUntil": options.get("unique_until") or "settled"}
     if unique is None:
         if options.get("unique_until"):
-            raise ValueError("`unique_until` needs `unique_per_job` or `unique`")
+            raise ValueError("`unique_until` needs `unique_per_job`")
     elif after is not None or at is not None:
         arguments["timerKey"] = timer_key(key, unique)
         # So the job holds its key once it is due.
@@ -145,7 +150,7 @@ def _push_arguments(job: Enqueueable, own_key: Key | None = None) -> dict[str, A
     elif transaction_id is None:
         arguments |= until
     else:
-        raise ValueError("`unique` and `transaction_id` can be combined only with `after` or `at`")
+        raise ValueError("`unique_per_job` and `transaction_id` can be combined only with `after` or `at`")
     delay = None if after is None else float(seconds(after))
     return {name: value for name, value in {**arguments, "delaySeconds": delay}.items() if value is not None}
 
@@ -158,11 +163,9 @@ def items(
     keys: Sequence[Key | None] | None = None,
 ) -> str:
     """Return the argument of `queen.push_items`, after the hooks have seen each job."""
-    options, envelope, headers = job.options, _envelope(job), _headers(job)
+    options, body_start, headers = job.options, _body_start(job), _headers(job)
     if deadline := options.get("deadline"):
         headers["x-deadline"] = deadline.isoformat()
-    # A program's own function for JSON applies only to the content, and not if `convert` has to read the result.
-    encode_content = encoder(None if job.convert else connection)
     shared = encode(_push_arguments(job))[:-1]
 
     def start_of_item(key: Key | None = None) -> str:
@@ -173,10 +176,10 @@ def items(
         announced.append(new)
         for hook in hooks.before:
             hook(new)
-        return f'{start},"headers":{encode_content(new.headers)}' if new.headers else start
+        return f'{start},"headers":{encoder(connection)(new.headers)}' if new.headers else start
 
     same = None if hooks.before or keys else start_of_item() if headers else shared
-    bodies = (encode_content({**envelope, "payload": payload}) for payload in payloads)
+    bodies = (f"{body_start}{job.encode_payload(payload, connection)}}}" for payload in payloads)
     keyed = zip(bodies, keys or [None] * len(payloads), strict=True)
     return "[" + ",".join(f'{same or start_of_item(key)},"payload":{body}}}' for body, key in keyed) + "]"
 
@@ -200,24 +203,12 @@ def push(
 def _send(
     driver: Driver, job: Enqueueable, argument: str, count: int, convert: Callable[[list[UUID]], T]
 ) -> T | Awaitable[T]:
-    options = job.options
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: convert(recorder.push(job, argument)))
 
-    at = options.get("at")
-    lacks_zone = isinstance(at, datetime) and at.utcoffset() is None
-    is_unique = options.get("unique") is not None
-
-    def read(result: list[Any]) -> T:
-        if lacks_zone:
-            logger.warning("`at` of the job `%s` has no time zone, so the session's was used: %s", job.name, result[1])
-        if is_unique and result[2].endswith("_other_type"):
-            warn_of_other_type(job.name)
-        return convert([UUID(job_id) for job_id in result[0]])
-
-    result = DETAILS if lacks_zone or is_unique or count != 1 else ONE_ID
-    return driver.fetch(push_statement(result, argument), argument, read)
+    statement = push_statement(ONE_ID if count == 1 else ALL_IDS, argument)
+    return driver.fetch(statement, argument, lambda ids: convert([UUID(job_id) for job_id in ids]))
 
 
 def push_statement(result: str, argument: str) -> str:

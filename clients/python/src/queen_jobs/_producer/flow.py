@@ -48,7 +48,7 @@ $1
 def open_flow(connection: object, job: Enqueueable, payload: Mapping[str, Any]) -> UUID | Awaitable[UUID]:
     """Open a flow that ends with this job, and return its id."""
     driver = driver_of(connection, f"{job.name}.open_flow")
-    for option in ("after", "at", "transaction_id", "unique", "unique_per_job", "unique_until"):
+    for option in ("after", "at", "transaction_id", "unique_per_job", "unique_until"):
         if job.options.get(option) is not None:
             raise ValueError(f"the last job of a flow runs once, when the flow ends, so it cannot have `{option}`")
 

@@ -3,8 +3,6 @@
 import hashlib
 import json
 
-from .._common.log import warn_once
-
 MAX_TIMER_KEY_BYTES = 512
 
 
@@ -17,14 +15,5 @@ def timer_key(partition: str | None, unique: str) -> str:
 
 
 def key_per_job(name: str, text: str) -> str:
-    """Return the text of `unique` for the option `unique_per_job`."""
+    """Return the stored key for the option `unique_per_job`."""
     return "job:" + json.dumps([name, text], separators=(",", ":"), ensure_ascii=False)
-
-
-def warn_of_other_type(name: str) -> None:
-    """Say that a job has the same `unique` as one of another type, so that only one of them runs."""
-    warn_once(
-        "the job `%s` has the same `unique` as a job of another type, so only one of the two runs; "
-        "to keep types apart, use `unique_per_job`",
-        name,
-    )

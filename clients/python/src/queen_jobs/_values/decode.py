@@ -8,22 +8,23 @@ import inspect
 import json
 import re
 import sys
-from collections import abc
+from collections import ChainMap, Counter, OrderedDict, UserDict, UserList, abc, defaultdict, deque
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from functools import cached_property
-from types import NoneType, SimpleNamespace, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from functools import partial
+from types import MappingProxyType, NoneType, SimpleNamespace, UnionType
+from typing import Annotated, Any, Literal, Union, cast, get_args, get_origin, get_type_hints
 from uuid import UUID
 
-from .._common.log import logger, warn_once
+from .._common.log import logger, printable
+from .declared import DICTS, LISTS, Declared
 from .encode import class_type_of, encode
 from .number_texts import NumberTexts
-from .pydantic import is_table, with_decimal_texts
-from .records import fields_of, is_typed_dict, with_type_arguments
+from .pydantic import belongs_to_pydantic, is_table, meant_by, with_decimal_texts
+from .records import Unreadable, fields_of, is_typed_dict, with_type_arguments
 
 _NUMBER = r"(\d+(?:\.\d+)?)"
 _ISO_DURATION = re.compile(
@@ -72,10 +73,14 @@ _SCALARS: dict[type, tuple[tuple[type, ...], abc.Callable[[Any], object]]] = {
 """For each type, the types of JSON from which it is made, and how."""
 
 _COLLECTIONS: dict[type, type] = {
-    **dict.fromkeys((list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
+    **dict.fromkeys(LISTS, list),
     **dict.fromkeys((set, abc.Set, abc.MutableSet), set),
-    frozenset: frozenset,
-    tuple: tuple,
+    **{kind: kind for kind in (frozenset, tuple, deque, bytearray, UserList)},
+}
+
+_MAPPINGS: dict[type, type] = {
+    **dict.fromkeys(DICTS, dict),
+    **{kind: kind for kind in (OrderedDict, defaultdict, Counter, ChainMap, UserDict, MappingProxyType)},
 }
 
 
@@ -88,6 +93,7 @@ class Parameters:
 
     def __init__(self, function: abc.Callable[..., object]) -> None:
         self._function = function
+        self._declared: dict[str, Declared] = {}
         if sys.version_info >= (3, 14):
             from annotationlib import Format
 
@@ -96,44 +102,50 @@ class Parameters:
         else:
             self.signature = inspect.signature(function)
 
-    @cached_property
-    def _annotations(self) -> dict[str, Any]:
+    def declared(self, name: str) -> Declared:
+        """Return the annotation of a parameter, or of the result for the name `return`."""
+        if (found := self._declared.get(name)) is None:
+            found = self._declared[name] = Declared(self._read(name))
+        return found
+
+    def forget_annotations(self) -> None:
+        """Read the annotations again when they are next needed."""
+        self._declared.clear()
+
+    def _read(self, name: str) -> Any:
         names = getattr(inspect.unwrap(self._function), "__globals__", {})
         owner = getattr(self._function, "__qualname__", "a job")
-        return {name: _resolve(p.annotation, names, name, owner) for name, p in self.signature.parameters.items()}
-
-    def convert(self, name: str, value: Any) -> Any:
-        """Return an argument as the type of its parameter. Raise `ValueError` if it does not fit."""
-        parameter = self.signature.parameters[name]
-        annotation = self._annotations[name]
-        if parameter.kind is parameter.VAR_POSITIONAL:
-            return tuple(_convert(element, annotation, name) for element in value)
-        if parameter.kind is parameter.VAR_KEYWORD:
-            return {key: _convert(member, annotation, name) for key, member in value.items()}
-        return None if value is None and parameter.default is None else _convert(value, annotation, name)
-
-    @cached_property
-    def _result_annotation(self) -> Any:
-        names = getattr(inspect.unwrap(self._function), "__globals__", {})
-        owner = getattr(self._function, "__qualname__", "a job")
+        if name != "return":
+            return _resolve(self.signature.parameters[name].annotation, names, name, owner)
         annotation = _resolve(self.signature.return_annotation, names, "result", owner)
         return get_args(annotation)[-1] if get_origin(annotation) in (abc.Awaitable, abc.Coroutine) else annotation
 
+    def convert(self, name: str, value: Any) -> Any:
+        """Return an argument as the type of its parameter. Raise `ValueError` if it does not fit."""
+        kind = self.signature.parameters[name].kind
+        if kind is inspect.Parameter.VAR_POSITIONAL:
+            return tuple(self.convert_one(name, element) for element in value)
+        if kind is inspect.Parameter.VAR_KEYWORD:
+            return {key: self.convert_one(name, member) for key, member in value.items()}
+        return self.convert_one(name, value)
+
+    def convert_one(self, name: str, value: Any) -> Any:
+        """Like `convert`, but for `*args` and `**kwargs`, take one of their values."""
+        declared = self.declared(name)
+        if declared.fits(value) or (value is None and self.signature.parameters[name].default is None):
+            return value
+        return _convert(value, declared.annotations[0], name)
+
     def convert_result(self, value: Any) -> Any:
         """Return a result as the type that the function returns. Raise `ValueError` if it does not fit."""
-        return _convert(value, self._result_annotation, "result")
+        return _convert(value, self.declared("return").annotations[0], "result")
 
-    def warn_of_misfits(self, job: str, arguments: abc.Mapping[str, Any]) -> None:
-        """Warn a producer of plain values that `convert` will refuse. It runs no validator of the program."""
-        for name, value in arguments.items():
-            annotation = self._annotations[name]
-            choices = get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
-            is_plain = all(isinstance(choice, type) and choice in _SCALARS for choice in choices)
-            if is_plain and type(value) in (str, int, float, bool) and type(value) not in choices:
-                try:
-                    self.convert(name, value)
-                except _MisfitError as error:
-                    warn_once("a worker with this code will refuse the job `%s`: %s", job, str(error))
+
+def refuse_unknown(arguments: abc.Mapping[str, Any], known: abc.Container[str]) -> None:
+    """Raise `ValueError` for an argument that the function would run without. Null counts as absent."""
+    for name, value in arguments.items():
+        if value is not None and name not in known:
+            raise _MisfitError(f"unknown field `{printable(name[:255])}`")
 
 
 def _resolve(annotation: object, names: dict[str, Any], name: str, owner: str) -> Any:
@@ -142,7 +154,7 @@ def _resolve(annotation: object, names: dict[str, Any], name: str, owner: str) -
         return get_type_hints(SimpleNamespace(__annotations__={name: annotation}), names, include_extras=True)[name]
     except Exception as error:
         logger.warning("`%s` of %s is not converted, because its annotation cannot be read: %s", name, owner, error)
-        return Any
+        return Unreadable
 
 
 def _convert(value: Any, annotation: Any, path: str) -> Any:
@@ -159,8 +171,11 @@ def _convert(value: Any, annotation: Any, path: str) -> Any:
 
 
 def _convert_or_raise(value: Any, annotation: Any, path: str) -> Any:
+    if type(annotation) is type and annotation in _SCALARS:
+        sources, make = _SCALARS[annotation]
+        return make(_expect(value, *sources))
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
-    if _belongs_to_pydantic(annotation):
+    if belongs_to_pydantic(annotation):
         return _validate(value, annotation, path)
     if kind is Annotated:
         return _convert(value, arguments[0], path)
@@ -169,12 +184,8 @@ def _convert_or_raise(value: Any, annotation: Any, path: str) -> Any:
     if kind is Literal:
         return next(choice for choice in arguments if (choice.value if isinstance(choice, Enum) else choice) == value)
     if not isinstance(kind, type):
-        # A `NewType`, or the alias of a `type` statement.
-        meant = getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)
+        meant = meant_by(kind)
         return _convert(value, meant, path) if meant else value
-    if kind in _SCALARS:
-        sources, make = _SCALARS[kind]
-        return make(_expect(value, *sources))
     if issubclass(kind, Enum):
         return _convert_enum(value, kind)
     if dataclasses.is_dataclass(kind) or is_typed_dict(kind):
@@ -187,11 +198,32 @@ def _convert_or_raise(value: Any, annotation: Any, path: str) -> Any:
         types = arguments if is_fixed else [arguments[0] if arguments else Any] * len(elements)
         pairs = enumerate(zip(elements, types, strict=True))
         return _COLLECTIONS[kind](_convert(element, of, f"{path}[{index}]") for index, (element, of) in pairs)
-    if kind in (dict, abc.Mapping, abc.MutableMapping):
-        keys, members = arguments or (Any, Any)
-        items = _expect(value, dict).items()
-        return {_convert_key(key, keys, path): _convert(member, members, f"{path}[…]") for key, member in items}
+    if kind in _MAPPINGS:
+        return _convert_mapping(value, kind, arguments, path)
+    if base := next((base for base in (str, int, float, Decimal) if issubclass(kind, base)), None):
+        return cast("Any", kind)(_convert_or_raise(value, base, path))
     return value
+
+
+def _convert_mapping(value: Any, kind: type, arguments: tuple[Any, ...], path: str) -> Any:
+    keys, members = (*arguments, Any, Any)[:2]
+    place = f"{path}[…]"
+    if kind is OrderedDict and isinstance(value, list):
+        pairs = (_expect(pair, list) for pair in value)
+        return OrderedDict((_convert(key, keys, place), _convert(member, members, place)) for key, member in pairs)
+    items = _expect(value, dict).items()
+    converted = {_convert_key(key, keys, path): _convert(member, members, place) for key, member in items}
+    return defaultdict(_default_factory(members), converted) if kind is defaultdict else _MAPPINGS[kind](converted)
+
+
+def _default_factory(annotation: Any) -> abc.Callable[[], object] | None:
+    """Return what makes the empty value of a type. JSON cannot carry the factory of a `defaultdict`."""
+    kind = get_origin(annotation) or annotation
+    if kind is defaultdict:
+        return partial(_convert, {}, annotation, "")
+    if kind in (bool, int, float, str, bytes, Decimal, timedelta):
+        return cast("type", kind)
+    return _COLLECTIONS.get(kind) or _MAPPINGS.get(kind)
 
 
 def _expect(value: Any, *kinds: type) -> Any:
@@ -255,23 +287,18 @@ def _convert_record(value: dict[str, Any], record: Any, path: str) -> Any:
     kind = get_origin(record) or record
     members = dict(value) if is_typed_dict(kind) else {}
     for name, (declared, is_required) in fields_of(kind).items():
-        annotation = with_type_arguments(declared, record, name)
+        annotation = declared if type(declared) is type else with_type_arguments(declared, record, name)
         if name in value:
-            is_default = value[name] is None and getattr(kind, name, ...) is None
+            is_default = value[name] is None and _default_of(kind, name) is None
             members[name] = None if is_default else _convert(value[name], annotation, f"{path}.{name}")
         elif is_required:
             raise _MisfitError(f"missing field `{path}.{name}`")
     return kind(**members)
 
 
-def _belongs_to_pydantic(annotation: Any) -> bool:
-    if "pydantic" not in sys.modules:
-        return False
-    if get_origin(annotation) is Annotated:
-        return any(
-            type(rule).__module__.startswith(("pydantic", "annotated_types")) for rule in get_args(annotation)[1:]
-        )
-    return hasattr(annotation, "__get_pydantic_core_schema__") or hasattr(annotation, "__pydantic_validator__")
+def _default_of(record: type, name: str) -> object:
+    field = getattr(record, "__dataclass_fields__", {}).get(name)
+    return field.default if field else getattr(record, "_field_defaults", {}).get(name, ...)
 
 
 def _validate(value: Any, annotation: Any, path: str) -> Any:

@@ -3,12 +3,14 @@
 import dataclasses
 import json
 import re
-from collections.abc import Mapping, Sequence, Set
+from collections import OrderedDict
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any
+from types import NoneType
+from typing import Any, TypeAlias
 from uuid import UUID
 
 from psycopg.abc import Dumper
@@ -16,19 +18,57 @@ from psycopg.types.json import Jsonb
 
 from .._common.log import warn_once
 from .event_types import type_in_http_header, type_of
+from .records import dataclass_fields
 
 _STRING = r'"[^"\\]*(?:\\.[^"\\]*)*"'
 _STRING_OR_SPECIAL_NUMBER = re.compile(rf"{_STRING}|(NaN|Infinity|\d+(?:\.\d+)?e\+\d+)")
 _ESCAPE = re.compile(r"\\ud[89ab]..\\ud[c-f]..|(\\u0000|\\ud[89a-f]..)|\\.")
+_TEXT = frozenset((str,))
+_dumps = json.JSONEncoder(check_circular=False).encode
+"""`is_json` or `_plain` has met any cycle before."""
+
+JSON_SCALARS = frozenset((str, int, float, bool, NoneType))
+
+Encoder: TypeAlias = Callable[[object], str]
 
 
-def encode(value: object, dumper: Dumper | None = None) -> str:
-    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none."""
+def is_json(value: Any) -> bool:
+    """Return whether `json.loads` could have made this value. A subclass or a tuple does not count."""
+    kind = type(value)
+    if kind is dict:
+        if not _TEXT.issuperset(map(type, value)):
+            return False
+        value = value.values()
+    elif kind is not list:
+        return kind in JSON_SCALARS
+    return JSON_SCALARS.issuperset(map(type, value)) or all(map(is_json, value))
+
+
+def encode(value: object, dumper: Dumper | None = None, *, keeps_order: bool = False) -> str:
+    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none.
+
+    `jsonb` sorts the keys of an object, so `keeps_order` writes each `OrderedDict` as a list of pairs.
+    """
     text = None
     if dumper is not None:
         with suppress(TypeError):
             text = bytes(dumper.dump(Jsonb(value)) or b"").decode()
-    text = text or json.dumps(_plain(value))
+    if text:
+        return _for_jsonb(text)
+    return dump(value if is_json(value) else _plain(value, keeps_order=keeps_order))
+
+
+def dump(plain: object) -> str:
+    """Do what `encode` does, for a value that has only the types of JSON."""
+    return _for_jsonb(_dumps(plain))
+
+
+def ordered_like_jsonb(members: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Return the members of an object in the order that `jsonb` gives them."""
+    return dict(sorted(members, key=lambda member: (len(member[0].encode()), member[0].encode())))
+
+
+def _for_jsonb(text: str) -> str:
     if "\\u" in text and any(_ESCAPE.findall(text)):
         raise ValueError("PostgreSQL cannot store a text with the character NUL or with half of a surrogate pair")
     if "e+" in text or "NaN" in text or "Infinity" in text:
@@ -41,7 +81,7 @@ def encode_event(event: object, headers: Mapping[str, Any] | None = None) -> str
     plain = _plain(event, is_event=True)
     if isinstance(plain, dict) and "type" not in plain and (class_type := class_type_of(type(event))) is not None:
         plain = _with_class_type(plain, class_type, type(event), dict(headers or {}))
-    return encode(plain)
+    return dump(plain)
 
 
 def class_type_of(kind: object) -> object:
@@ -122,13 +162,16 @@ def _keep_float(match: re.Match[str]) -> str:
     return digits if "." in digits else f"{digits}.0"
 
 
-def _plain(value: Any, *, is_event: bool = False) -> Any:
+def _plain(value: Any, *, is_event: bool = False, keeps_order: bool = False) -> Any:
+    kind = type(value)
+    if kind in JSON_SCALARS or (kind is list and JSON_SCALARS.issuperset(map(type, value))):
+        return value
     match value:
         case Enum():
             return _plain(value.value)
-        case None | str() | int() | float():
+        case str() | int() | float():
             return value
-        case UUID() | Decimal():
+        case Decimal() | UUID():
             return str(value)
         case date() | time():
             return value.isoformat()
@@ -138,15 +181,23 @@ def _plain(value: Any, *, is_event: bool = False) -> Any:
             with suppress(UnicodeDecodeError):
                 return value.decode()
             raise ValueError("a job can have bytes only if they are UTF-8; encode others, for example as Base64")
+        case OrderedDict() if keeps_order:
+            return [_plain(pair, keeps_order=True) for pair in value.items()]
         case Mapping():
-            return {_plain_key(key): _plain(member, is_event=is_event) for key, member in value.items()}
+            plain = {
+                _plain_key(key): _plain(member, is_event=is_event, keeps_order=keeps_order)
+                for key, member in value.items()
+            }
+            if len(plain) < len(value):
+                raise TypeError("a dict has two keys with the same text in JSON, so one of its members would be lost")
+            return plain
         case Sequence() | Set():
-            return [_plain(element, is_event=is_event) for element in value]
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        fields = (field.name for field in dataclasses.fields(value) if field.init or is_event)
-        return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
+            return [_plain(element, is_event=is_event, keeps_order=keeps_order) for element in value]
+    if hasattr(kind, "__dataclass_fields__"):
+        fields = (field.name for field in dataclass_fields(kind) if field.init or is_event)
+        return {name: _plain(getattr(value, name), is_event=is_event, keeps_order=keeps_order) for name in fields}
     if hasattr(type(value), "model_dump"):
-        dumped = value.model_dump()
+        dumped = _dump_to_python(value)
         json.dumps(dumped, default=_refuse_secret, skipkeys=True)
         if is_event:
             _warn_of_aliases(value, dumped)
@@ -162,11 +213,22 @@ def _plain(value: Any, *, is_event: bool = False) -> Any:
     )
 
 
-def _plain_key(key: object) -> object:
-    plain = _plain(key)
+def _dump_to_python(model: Any) -> Any:
+    """Return what a model writes, with its secrets as objects."""
+    try:
+        return model.model_dump()
+    except TypeError:
+        # A set cannot hold the dicts that pydantic makes of frozen records. In JSON, a secret is ten asterisks.
+        if '"**********"' in model.model_dump_json():
+            raise TypeError("a job cannot have a secret, because pydantic would store asterisks") from None
+        return None
+
+
+def _plain_key(key: object) -> str:
+    plain = key if type(key) is str else _plain(key)
     if isinstance(plain, list | dict):
         raise TypeError(f"a job cannot have a dict with keys of the type {type(key).__qualname__}")
-    return plain
+    return plain if isinstance(plain, str) else json.dumps(plain)
 
 
 def _refuse_secret(value: object) -> None:

@@ -4,20 +4,17 @@ from numbers import Integral
 from typing import TypeAlias
 from uuid import UUID
 
-from .._common.log import warn_once
-
 Key: TypeAlias = str | int | UUID
 
 
 def key_text(key: object) -> str | None:
-    """Warn of a key that other languages spell differently. Another spelling here would move it to a new partition."""
+    """Raise `TypeError` for a key without one spelling. `7` and `7.0` would name two partitions."""
     if key is None or isinstance(key, str):
         return key
     text = str(key)
     if not isinstance(key, UUID) and not (isinstance(key, Integral) and text == str(int(key))):
-        warn_once(
-            "a key of the type %s is stored as Python prints it, so other services may put the same key into another "
-            "partition; pass a str, an int or a UUID",
-            type(key).__qualname__,
+        raise TypeError(
+            f"a key must be a str, an int or a UUID, but got {type(key).__qualname__}; to use the text that Python "
+            "prints, pass str(key)"
         )
     return text

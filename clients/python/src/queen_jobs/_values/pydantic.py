@@ -4,6 +4,7 @@ Code of the program that sees the value before pydantic does may treat a string 
 So it gets the float, unless that has another decimal value.
 """
 
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from decimal import Decimal
@@ -50,30 +51,36 @@ def _with_texts(value: Any, annotations: list[Any], texts: NumberTexts) -> Any:
 
 
 def _may_have_decimal(annotation: Any) -> bool:
+    return may_contain(annotation, Decimal) is not False
+
+
+def may_contain(annotation: Any, wanted: type) -> bool | None:
+    """Return whether an annotation names a class at any depth, or `None` if that is not known."""
     # The cache refuses an annotation without a hash, and the search also meets classes that no value needs.
     with suppress(Exception):
-        return _search_decimal(annotation)
-    return True
+        return _search(annotation, wanted)
+    return None
 
 
 @lru_cache(maxsize=1024)
-def _search_decimal(annotation: Any) -> bool:
+def _search(annotation: Any, wanted: type) -> bool | None:
     found = [annotation]
     for one in found:
         kind = get_origin(one) or one
-        # pydantic may resolve a name later.
-        if one is Decimal or isinstance(one, str | ForwardRef):
+        if kind is wanted:
             return True
-        parts = [] if kind is Literal else [*get_args(one)[: 1 if kind is Annotated else None], _meant_by(one)]
+        parts = [] if kind is Literal else [*get_args(one)[: 1 if kind is Annotated else None], meant_by(one)]
         if fields := getattr(kind, "__pydantic_fields__", None):
             parts += [field.annotation for field in fields.values()]
         elif isinstance(kind, type):
             parts += [*(declared for declared, _ in fields_of(kind).values()), *getattr(kind, "__orig_bases__", ())]
         found += [part for part in parts if part not in found]
-    return False
+    # pydantic may resolve a name later.
+    return None if any(isinstance(one, str | ForwardRef) for one in found) else False
 
 
-def _meant_by(alias: Any) -> Any:
+def meant_by(alias: Any) -> Any:
+    """Return what a `NewType` or the alias of a `type` statement stands for, and otherwise `None`."""
     return getattr(alias, "__supertype__", None) or getattr(alias, "__value__", None)
 
 
@@ -89,7 +96,7 @@ def _choices(annotation: Any) -> Iterator[Any]:
     elif getattr(annotation, "__pydantic_root_model__", False):
         for choice in _member_types(annotation, "root"):
             yield from _choices(choice)
-    elif meant := _meant_by(annotation):
+    elif meant := meant_by(annotation):
         yield from _choices(meant)
     else:
         yield annotation
@@ -124,6 +131,28 @@ def _member_types(annotation: Any, place: str | int) -> list[Any]:
 
 def _field_types(kind: type, by_name: dict[str, Any]) -> list[Any]:
     return [*by_name.values(), *(_SEEN for name in by_name if field_sees_input(kind, name))]
+
+
+def belongs_to_pydantic(annotation: Any) -> bool:
+    """Return whether pydantic converts the values with this annotation."""
+    if "pydantic" not in sys.modules:
+        return False
+    if get_origin(annotation) is Annotated:
+        return any(
+            type(rule).__module__.startswith(("pydantic", "annotated_types")) for rule in get_args(annotation)[1:]
+        )
+    return hasattr(annotation, "__get_pydantic_core_schema__") or hasattr(annotation, "__pydantic_validator__")
+
+
+def input_names(record: type) -> dict[object, str | None]:
+    """Return the field for each key from which a record can be built, or `None` if fields get only parts of it."""
+    fields = getattr(record, "__pydantic_fields__", {})
+    names: dict[object, str | None] = {name: name for name in fields or fields_of(record)}
+    for name, field in fields.items():
+        for alias in getattr(field.validation_alias, "choices", [field.validation_alias or name]):
+            first, *rest = getattr(alias, "path", [alias])
+            names[first] = None if rest else name
+    return names
 
 
 def is_table(kind: Any) -> bool:

@@ -3,10 +3,36 @@
 import dataclasses
 import inspect
 import sys
+from collections.abc import Callable
 from functools import cache
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 from .._common.log import logger
+
+dataclass_fields: Callable[[Any], tuple[dataclasses.Field[Any], ...]] = cache(dataclasses.fields)
+
+
+class Unreadable:
+    """Stands for an annotation that cannot be read. Only plain JSON arrives as it was enqueued."""
+
+
+def is_record(kind: type) -> bool:
+    """Return whether this is a dataclass or a pydantic model."""
+    return hasattr(kind, "__dataclass_fields__") or hasattr(kind, "__pydantic_fields__")
+
+
+def members_of(record: Any) -> dict[str, Any]:
+    """Return the fields that a record has, also those that its constructor sets, and pydantic's private ones."""
+    if hasattr(type(record), "__dataclass_fields__"):
+        return {
+            field.name: getattr(record, field.name)
+            for field in dataclass_fields(type(record))
+            if hasattr(record, field.name)
+        }
+    # `getattr` would make SQLModel load an expired row.
+    own = vars(record)
+    members = {name: own[name] for name in type(record).__pydantic_fields__ if name in own}
+    return members | (getattr(record, "__pydantic_private__", None) or {})
 
 
 def is_typed_dict(kind: Any) -> bool:
@@ -26,7 +52,7 @@ def _has_readable_annotations(kind: Any) -> bool:
 
 @cache
 def fields_of(kind: Any) -> dict[str, tuple[Any, bool]]:
-    """Return the annotation of each field, and whether it is required. One that cannot be read is `Any`."""
+    """Return the annotation of each field, and whether it is required. The annotation can be `Unreadable`."""
     if dataclasses.is_dataclass(kind):
         fields = [field for field in dataclasses.fields(kind) if field.init]
         required = {field.name: field.default is field.default_factory is dataclasses.MISSING for field in fields}
@@ -68,7 +94,7 @@ def _resolve_alone(kind: Any, name: str) -> Any:
         return get_type_hints(alone, names, {})[name]
     except Exception as error:
         logger.warning("`%s` of %s is not converted, because its annotation cannot be read: %s", name, kind, error)
-        return Any
+        return Unreadable
 
 
 def with_type_arguments(annotation: Any, record: Any, name: str) -> Any:

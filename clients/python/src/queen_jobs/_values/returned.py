@@ -6,7 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._common.exceptions import is_own_frame
+from .._common.exceptions import is_raised_here
+from .checks import check_keys
+from .declared import Declared
 from .encode import encode
 
 MAX_BYTES = 65_536
@@ -47,21 +49,19 @@ class KeptResult:
     problem: str | None = None
 
     @classmethod
-    def of(cls, value: object) -> "KeptResult":
-        """Encode a value. This raises no exception, because the job is done and must not run again."""
+    def of(cls, value: object, declared: Declared | None = None) -> "KeptResult":
+        """Encode a value. This raises no exception, because the job is done and must not run again.
+
+        `declared` is the type as which readers get the value, unless they expect plain JSON.
+        """
         try:
-            return cls(to_json(value))
+            text = to_json(value)
+            if declared is not None:
+                check_keys(value, declared, "result")
+            return cls(text)
         except Exception as error:
-            # The text of another package's exception may quote the value.
-            reason = error if _is_raised_here(error) else "the value cannot be written as JSON"
+            reason = error if is_raised_here(error) else "the value cannot be written as JSON"
             return cls(problem=f"{type(error).__name__}: {reason}")
-
-
-def _is_raised_here(error: Exception) -> bool:
-    frames = error.__traceback__
-    while frames and frames.tb_next:
-        frames = frames.tb_next
-    return frames is not None and is_own_frame(frames.tb_frame)
 
 
 def with_result(acknowledgment: Mapping[str, Any], result: KeptResult | None) -> str:

@@ -166,7 +166,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     try:
         workers = workers_of(subscribers_among(members), options, has_jobs=bool(jobs))
         if jobs:
-            workers.append(worker := Worker(*jobs, command_defaults=True, **{"convert": True, **options}))
+            workers.append(worker := Worker(*jobs, command_defaults=True, **options))
             worker.queues += sorted(queues.difference(worker.queues))
         elif "queues" in options:
             parser.error("--queue applies to jobs, but the command runs only subscribers")

@@ -1,6 +1,5 @@
 """Enqueues Django's tasks as jobs."""
 
-import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -12,7 +11,6 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 
 from .._common.input import read_timeout
-from .._values.encode import encode
 from .._worker.schedules_and_rates import read_rate
 from ..job import is_generator
 from ..policy import Retry
@@ -30,7 +28,7 @@ class Backend(api.BaseTaskBackend):
     - `RETRY`: the arguments of `Retry`, for example `{"attempts": 3}`.
     - `TIMEOUT`: the longest time of an attempt, in seconds. `None` turns off the default of an hour.
     - `FAILED_MEANS_DEAD`: true if `task_finished` must have the status READY for a task that will be tried again.
-    - `CONVERT`: false if the worker must not convert and check arguments by their annotations.
+    - `CONVERT`: false if tasks get plain JSON, and `enqueue` must not check arguments by their annotations.
     - `CRON`: cron expressions by the path of a task, or by any name a dict with `cron`, `task`, `args`, `kwargs` and
       `skip_if_unfinished`.
     - `RATES`: `rates` of `Worker`, for example `{"default": (14, 1)}`.
@@ -105,8 +103,8 @@ class Backend(api.BaseTaskBackend):
 
     def _store(self, store: Callable[..., Any], task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         self.validate_task(task)
-        job, payload = self.job(task), json.loads(encode({"args": args, "kwargs": kwargs}))
-        job.check_call(args, kwargs)
+        job = self.job(task)
+        payload = job.stored_call(args, kwargs)
         # Without this key, the worker takes the backend with which the task is declared.
         declared = getattr(sys.modules.get(task.func.__module__), task.func.__name__, None)
         if getattr(declared, "backend", None) != self.alias:
@@ -115,7 +113,7 @@ class Backend(api.BaseTaskBackend):
         if self.supports_get_result:
             # `get_result` returns the task as it was enqueued. Unique jobs must keep equal payloads, though.
             payload["call"] = {"priority": task.priority}
-            if options.get("unique") is None and options.get("unique_per_job") is None:
+            if options.get("unique_per_job") is None:
                 payload["call"] |= {"enqueued_at": datetime.now(UTC), "run_after": at}
                 now = results.for_django(payload["call"]["enqueued_at"])
         elif task.priority != getattr(declared, "priority", 0):

@@ -65,9 +65,9 @@ def _read(backend: Backend, name: str, entry: Mapping[str, Any]) -> list[Schedul
     if not isinstance(task, api.base.Task) or task.backend != backend.alias:
         raise ValueError(f"{path} is not a task of this backend")
     job = backend.job(task)
-    job.bind(args, kwargs)
+    call = job.stored_call(args, kwargs)
     job.skip_if_unfinished = entry.get("skip_if_unfinished", False)
     if not isinstance(job.skip_if_unfinished, bool):
         raise TypeError("skip_if_unfinished must be True or False")
-    job.add_cron(name, entry.get("cron", ""), args=args, kwargs=kwargs)
+    job.add_cron(name, entry.get("cron", ""), **call)
     return job.schedules

@@ -1,12 +1,15 @@
 """Runs a task of Django as a job, whose name is the task's path, and whose payload has `args` and `kwargs`."""
 
 import inspect
+import json
 import os
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
+from inspect import Parameter
 from traceback import format_exception
 from typing import Any, Protocol
 from uuid import UUID
@@ -14,9 +17,12 @@ from uuid import UUID
 from asgiref.sync import async_to_sync, sync_to_async
 from django.utils import timezone
 
-from .._values.decode import Parameters
+from .._values.checks import encode_argument
+from .._values.decode import Parameters, refuse_unknown
+from .._values.encode import encode
 from .._values.returned import KeptResult
 from .._worker.settlement import Settlement, settle
+from .._worker.unrun import refuse_unrun
 from ..context import Context, current_job
 from ..job import ONCE_ATTRIBUTE, Job
 from ..policy import Retry
@@ -24,6 +30,12 @@ from . import api
 from .database import is_in_event_loop
 from .errors import class_path, last_line, unstored_result
 from .options import limits_of
+
+_BY_NAME = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+_ONLY_BY_NAME = (Parameter.KEYWORD_ONLY, Parameter.VAR_KEYWORD)
+
+_parameters_of = cache(Parameters)
+"""Each `enqueue` makes a new `TaskJob`, and must not read the annotations again."""
 
 
 class TaskBackend(Protocol):
@@ -65,7 +77,10 @@ class TaskJob(Job[..., Any]):
         self.keep_result = self.shows_payload = backend.supports_get_result
         priority = task.priority
         self.priority = "urgent" if priority > 0 else "low" if priority < 0 else "normal"
-        self._task, self._task_parameters = task, Parameters(task.func)
+        self._task, self._task_parameters = task, _parameters_of(task.func)
+        self._keywords = {
+            name for name, one in self._task_parameters.signature.parameters.items() if one.kind in _BY_NAME
+        }
         self._backend, self._find_backend = backend, find_backend
         self._by_backend: dict[str, TaskJob] = {}
 
@@ -78,10 +93,6 @@ class TaskJob(Job[..., Any]):
             self._by_backend[alias] = backend.job(self._task)
         return self._by_backend.get(alias, self)
 
-    def dropped_arguments(self, payload: Mapping[str, Any]) -> Iterable[str]:
-        """Return nothing, because `arguments` refuses what the task does not know."""
-        return ()
-
     def settle_failure(self, context: Context, error: BaseException) -> Settlement:
         """Add what `get_result` needs to the traceback."""
         settlement = super().settle_failure(context, error)
@@ -92,17 +103,47 @@ class TaskJob(Job[..., Any]):
         )
         return replace(settlement, traceback=settlement.traceback + last_line(error, started_at))
 
-    def check_call(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
-        """Raise `TypeError` if the arguments do not match the parameters, and warn if their types do not."""
-        bound = self.bind(args, kwargs)
-        if self.convert:
-            self._task_parameters.warn_of_misfits(self.name, bound.arguments)
+    def stored_call(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        """Return `args` and `kwargs` as JSON. Raise `TypeError` if a worker would not get them as they are."""
+        bound, parameters = self.bind(args, kwargs), self._task_parameters
+        if not self.convert:
+            return {"args": json.loads(encode(args)), "kwargs": json.loads(encode(kwargs))}
+
+        def stored(name: str, value: object) -> Any:
+            return json.loads(encode_argument(self.name, parameters, name, value))
+
+        # The last name can be that of `*args`, or of `**kwargs`.
+        names = list(bound.arguments)[self._task.takes_context :]
+        positional = [name for name in names if parameters.signature.parameters[name].kind not in _ONLY_BY_NAME]
+        return {
+            "args": [stored(positional[min(index, len(positional) - 1)], one) for index, one in enumerate(args)],
+            "kwargs": {key: stored(key if key in self._keywords else names[-1], one) for key, one in kwargs.items()},
+        }
+
+    def encode_payload(self, payload: Mapping[str, Any], connection: object) -> str:
+        """Return the JSON of a payload whose arguments come from `stored_call`."""
+        return encode(payload)
+
+    @property
+    def result_type(self) -> None:
+        """Nothing, because Django's `return_value` is plain JSON."""
+
+    def _without_absent(self, args: list[Any], kwargs: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+        """Leave out the nulls for which the task has no parameter. Raise `ValueError` for another unknown keyword."""
+        kinds = [parameter.kind for parameter in self._task_parameters.signature.parameters.values()]
+        if Parameter.VAR_KEYWORD not in kinds:
+            refuse_unknown(kwargs, self._keywords)
+            kwargs = {name: value for name, value in kwargs.items() if name in self._keywords}
+        places = sum(kind not in _ONLY_BY_NAME for kind in kinds) - self._task.takes_context
+        if Parameter.VAR_POSITIONAL not in kinds and all(value is None for value in args[places:]):
+            args = args[:places]
+        return args, kwargs
 
     def bind(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
         """Match arguments with the task's parameters, with `None` for its context. Raise `TypeError` if they differ."""
         return self._task_parameters.signature.bind(*[None] * self._task.takes_context, *args, **kwargs)
 
-    def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
+    def arguments(self, payload: Any, *, convert: bool = True) -> dict[str, Any]:
         """Return the task's `args` and `kwargs`. Raise `ValueError` if they do not fit."""
         match payload:
             case {"args": list(args), "kwargs": dict(kwargs)}:
@@ -111,6 +152,7 @@ class TaskJob(Job[..., Any]):
                 raise ValueError("the payload of a task needs the array `args` and the object `kwargs`")
         if payload.get("backend", self._backend.alias) != self._backend.alias:
             raise ValueError("the task names a backend that is not in this worker's TASKS")
+        args, kwargs = self._without_absent(args, kwargs)
         try:
             bound = self.bind(args, kwargs)
         except TypeError as error:
@@ -128,6 +170,8 @@ class TaskJob(Job[..., Any]):
         result = self._start()
         try:
             value = self._task.call(*self._context(result), *args, **kwargs)
+            if not inspect.isawaitable(value):
+                refuse_unrun(value)
         except BaseException as error:
             self._finish(result, error)
             raise
@@ -147,6 +191,7 @@ class TaskJob(Job[..., Any]):
         result = await sync_to_async(self._start)()
         try:
             value = await self._task.acall(*self._context(result), *args, **kwargs)
+            refuse_unrun(value)
         except Exception as error:
             await sync_to_async(self._finish)(result, error)
             raise
@@ -189,8 +234,9 @@ class TaskJob(Job[..., Any]):
         return result
 
     def _finish(self, result: Any, error: BaseException | None, value: object = None) -> None:
-        # After the time limit, the failure is announced already.
-        if not (context := current_job()).has_timed_out:
+        context = current_job()
+        # After the time limit, the failure is announced already. A task that has stopped early runs again.
+        if not (context.has_timed_out or (error is None and context.has_stopped_early)):
             self._announce(context, result, error, value)
 
     def on_failure_outside(self, context: Context, error: BaseException) -> None:
