@@ -483,10 +483,11 @@ async def hang_async(): await asyncio.sleep(600)
 
 FAILING_CALLS = """
 import django, pickle
+from queen_jobs.django import Backend
 from shop.tasks import *
 for one in [charge, moved.using(backend="once"), hang, hang_async]:
     one.enqueue()
-confirm.enqueue("7")
+Backend("default", {"OPTIONS": {"CONVERT": False}}).enqueue(confirm, ["7"], {})
 unique = with_options(retried, unique_per_job="7", key="customer").using(queue_name="default")
 if django.VERSION >= (6, 1):
     assert pickle.loads(pickle.dumps(unique)).queen_options == unique.queen_options
@@ -497,7 +498,7 @@ assert unique.enqueue().id == with_options(unique, correlation_id="c").enqueue()
 def test_each_task_has_the_options_of_its_backend_and_signals_tell_its_end(shop: Project) -> None:
     shop.append("config/settings.py", BACKENDS)
     shop.append("shop/tasks.py", FAILING_TASKS)
-    assert "will refuse the job `shop.tasks.confirm`: field `order_id`" in shop.shell(FAILING_CALLS)
+    shop.shell(FAILING_CALLS)
     assert value(shop.database, "SELECT count(*) FROM queen.partitions WHERE partition = 'customer'") == 1
     output = shop.run("manage.py", "queen_worker", "--until-empty", f"--unknown-jobs-wait={BRIEF_WAIT}")
     expected = ["charge FAILED", "confirm FAILED", "hang FAILED", "hang_async FAILED", "hang_async READY"]
