@@ -15,7 +15,7 @@ impl CauseLine {
     pub fn of(error: &(dyn Error + 'static)) -> Self {
         let find = || {
             let texts = sources(error).map(|source| source.to_string().trim().to_owned());
-            texts.filter(|text| !text.is_empty()).last().filter(|cause| !error.to_string().contains(cause))
+            texts.filter(|text| !text.is_empty()).last().filter(|cause| !has_cause(&error.to_string(), cause))
         };
         Self(catch(find).ok().flatten().map(|cause| format!("{CAUSED_BY}{cause}")).unwrap_or_default())
     }
@@ -24,6 +24,18 @@ impl CauseLine {
     pub fn after(&self, text: &str) -> String {
         format!("{text}{}", self.0)
     }
+}
+
+/// Only whole words count, and a cause without a letter never does. Otherwise an id in the text could have it by chance,
+/// and one failure would get two fingerprints.
+fn has_cause(text: &str, cause: &str) -> bool {
+    let is_in_word = |one: char| one.is_alphanumeric() || one == '_';
+    let are_joined = |left: &str, right: &str| left.ends_with(is_in_word) && right.starts_with(is_in_word);
+    let is_at = |start: usize| {
+        let (before, rest) = text.split_at(start);
+        rest.strip_prefix(cause).is_some_and(|after| !are_joined(before, cause) && !are_joined(cause, after))
+    };
+    cause.contains(char::is_alphabetic) && text.char_indices().any(|(start, _)| is_at(start))
 }
 
 #[cfg(test)]
