@@ -149,21 +149,6 @@ async fn dropping_a_worker_cancels_the_contexts_of_its_running_jobs() {
     timeout(MINUTE, spawned).await.unwrap().unwrap();
 }
 
-/// It could return `Ok` after half of its work.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_blocks_beyond_its_timeout_and_returns_is_never_cancelled() {
-    async fn block(_: Task, State(contexts): State<Contexts>, context: Context) -> Result<(), JobError> {
-        tokio::task::block_in_place(|| std::thread::sleep(5 * TIME_LIMIT));
-        contexts.lock().unwrap().push(context);
-        Ok(())
-    }
-    let contexts = Contexts::default();
-    let harness = Harness::start(Worker::new().state(contexts.clone()).timeout(TIME_LIMIT).handle(block));
-    enqueue(&harness.backend, &Task { n: 1 }).await.unwrap();
-    harness.wait_for("the job", || harness.backend.acked("tasks").len() == 1).await;
-    assert!(!contexts.lock().unwrap()[0].is_cancelled());
-}
-
 #[tokio::test]
 async fn the_log_names_blocked_threads_as_a_cause_of_an_ended_lease() {
     crate::log::start();

@@ -67,7 +67,7 @@ async fn a_statement_for_another_driver_has_the_options_of_its_job_or_event() {
         let row = client.query_one(&push.sql, &[&push.parameter]).await.unwrap();
         (row.get("message_id"), row.get("status"))
     };
-    let options = Options::default().key("ada").unique("first").header("h", 1);
+    let options = Options::default().key("ada").unique_per_job("first").header("h", 1);
     let (id, _) = run(PushStatement::job(&Task { n: 1 }, options.clone()).unwrap()).await;
     assert_eq!(enqueue_with(&db.pool, &Task { n: 2 }, options.clone()).await.unwrap().to_string(), id);
     assert_eq!(run(PushStatement::job(&Task { n: 3 }, options).unwrap()).await, (id, "duplicate".to_owned()));
@@ -100,7 +100,7 @@ async fn a_push_statement_runs_through_the_function_of_the_guide_for_citus() {
         const NAME: &'static str = "task";
         const QUEUE: &'static str = "payments";
     }
-    let job = || PushStatement::job(&Book(1), Options::default().key("rs").unique("x")).unwrap();
+    let job = || PushStatement::job(&Book(1), Options::default().key("rs").unique_per_job("x")).unwrap();
     let event =
         PushStatement::event("payments", &serde_json::json!({"type": "Paid"}), PublishOptions::default().key("rs"));
     let mut client = pool.get().await.unwrap();

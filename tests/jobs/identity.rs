@@ -1,4 +1,4 @@
-//! When two jobs count as the same one: for `first_time`, and for `unique`.
+//! When two jobs count as the same one: for `first_time`, and for `unique_per_job`.
 
 use crate::support::{Database, Running, Task, wait_for};
 use queen_jobs::{Context, JobError, Options, Pool, StartAt, State, Worker, enqueue, enqueue_with};
@@ -9,7 +9,10 @@ type Answers = Arc<Mutex<Vec<bool>>>;
 
 /// Commits its call of `first_time`. Job 0 then becomes a dead letter.
 async fn ask(job: Task, State(pool): State<Pool>, State(to): State<Answers>, context: Context) -> Result<(), JobError> {
-    let is_first = context.first_time(&pool).await?;
+    let mut client = pool.get().await?;
+    let transaction = client.transaction().await?;
+    let is_first = context.first_time(&transaction).await?;
+    transaction.commit().await?;
     to.lock().unwrap().push(is_first);
     if job.n == 0 && is_first { Err(JobError::fatal("afterwards")) } else { Ok(()) }
 }
@@ -49,20 +52,14 @@ async fn first_time_is_true_once_in_each_group() {
 }
 
 #[tokio::test]
-async fn scheduled_unique_jobs_have_the_timer_keys_of_the_vectors() {
+async fn scheduled_unique_jobs_replace_each_other_only_in_their_partition() {
     let db = Database::new().await;
-    let vectors = include_str!("../../crates/queen-jobs/vectors/timer_keys.json");
-    for vector in serde_json::from_str::<Vec<serde_json::Value>>(vectors).unwrap() {
-        let mut options =
-            Options::default().after(Duration::from_secs(3600)).unique(vector["unique"].as_str().unwrap());
-        if let Some(partition) = vector["partition"].as_str() {
-            options = options.key(partition);
-        }
-        let id = enqueue_with(&db.pool, &Task { n: 1 }, options).await.unwrap();
-        let key = db.session.one(&format!("SELECT timer_key FROM queen.timers WHERE message_id = '{id}'")).await;
-        assert_eq!(key, vector["timer_key"], "{}", vector["title"]);
+    let later = || Options::default().after(Duration::from_secs(3600)).unique_per_job("sync");
+    for options in [later(), later().key("Default"), later().key("ada")] {
+        enqueue_with(&db.pool, &Task { n: 1 }, options).await.unwrap();
     }
-    assert_eq!(db.session.number("SELECT count(*) FROM queen.timers").await, 6, "only the first two are the same job");
+    let keys = "SELECT string_agg(timer_key, ' ' ORDER BY length(timer_key)) FROM queen.timers";
+    assert_eq!(db.session.one(keys).await, r#"job:["task","sync"] ["ada","job:[\"task\",\"sync\"]"]"#);
 }
 
 #[tokio::test]
@@ -89,38 +86,17 @@ async fn jobs_that_are_unique_by_type_have_the_keys_of_the_vectors() {
 #[tokio::test]
 async fn a_scheduled_unique_job_holds_its_key_when_it_is_due() {
     let (db, soon) = (Database::new().await, Duration::from_millis(1));
-    let id = enqueue_with(&db.pool, &Task { n: 1 }, Options::default().unique("7").after(soon)).await.unwrap();
+    let id = enqueue_with(&db.pool, &Task { n: 1 }, Options::default().unique_per_job("7").after(soon)).await.unwrap();
     db.session.wait_for("SELECT deliver_at < now() FROM queen.timers").await;
     db.session.run("CALL queen.run_timers(60000)").await;
     assert_eq!(db.session.number("SELECT count(*) FROM queen.timers").await, 0);
-    assert_eq!(enqueue_with(&db.pool, &Task { n: 2 }, Options::default().unique("7")).await.unwrap(), id);
+    assert_eq!(enqueue_with(&db.pool, &Task { n: 2 }, Options::default().unique_per_job("7")).await.unwrap(), id);
     // This key can be part of a timer's key, but no transaction id.
-    enqueue_with(&db.pool, &Task { n: 3 }, Options::default().key("ada").unique("a\nb").after(soon)).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_key_that_a_job_of_another_type_has_is_logged() {
-    #[derive(serde::Serialize, serde::Deserialize)]
-    struct Named<const N: usize> {}
-    impl<const N: usize> queen_jobs::Job for Named<N> {
-        const NAME: &'static str = ["dropped", "replacing"][N];
-        const QUEUE: &'static str = "tasks";
-    }
-    let (db, (mut log, writer)) = (Database::new().await, std::io::pipe().unwrap());
-    let subscriber = tracing_subscriber::fmt().with_writer(std::sync::Mutex::new(writer)).finish();
-    // With only one subscriber, `tracing` lets the first thread that reaches a log line decide for all whether it is wanted.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-    let (now, later) =
-        (Options::default().unique("ada"), Options::default().unique("bob").after(Duration::from_secs(3600)));
-    let first = enqueue_with(&db.pool, &Task { n: 1 }, now.clone()).await.unwrap();
-    enqueue_with(&db.pool, &Task { n: 2 }, later.clone()).await.unwrap();
-    let others = async {
-        assert_eq!(enqueue_with(&db.pool, &Named::<0> {}, now).await.unwrap(), first);
-        enqueue_with(&db.pool, &Named::<1> {}, later).await.unwrap();
-        tracing::warn!("the end");
-    };
-    tracing::instrument::WithSubscriber::with_subscriber(others, subscriber).await;
-    let lines = std::io::BufRead::lines(std::io::BufReader::new(&mut log)).map(Result::unwrap);
-    let log: String = lines.take_while(|line| !line.contains("the end")).collect();
-    assert!(log.contains("`dropped` was not stored") && log.contains("`replacing` has replaced"), "{log}");
+    enqueue_with(
+        &db.pool,
+        &Task { n: 3 },
+        Options::default().key("ada").unique_per_job("a".repeat(70_000)).after(soon),
+    )
+    .await
+    .unwrap();
 }

@@ -4,17 +4,17 @@ use crate::support::{BRIEF_WAIT, Database, Log, Running, SETTLED, log_job};
 use queen_jobs::Worker;
 
 /// Pushes jobs of this type to the queue. Jobs 1 to 4 are readable, and three more messages are not.
-pub async fn push(db: &Database, queue: &str, job_type: &str) {
+pub async fn push(db: &Database, queue: &str, job_type: &str, arguments: fn(u32) -> String) {
     let job = |payload: &str| format!(r#"{{"job_type": "{job_type}", "payload": {payload}}}"#);
     let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
     let messages = [
-        (job(r#"{"n": 1, "to": "1"}"#), r#"{"n": 1e5000}"#.to_owned()),
-        (job(r#"{"n": 2, "to": "2"}"#), format!(r#"{{"n": {}}}"#, nested(500))),
+        (job(&arguments(1)), r#"{"n": 1e5000}"#.to_owned()),
+        (job(&arguments(2)), format!(r#"{{"n": {}}}"#, nested(500))),
         (job(r#"{"n": 1e5000}"#), "{}".to_owned()),
         (job(&nested(200_000)), "{}".to_owned()),
         (r#"{"job_type": "\u0000\n", "payload": "\ud800"}"#.to_owned(), "{}".to_owned()),
-        (job("{\"n\": 3,\n\"to\": \"3\"}"), r#"{"n": "a\nb"}"#.to_owned()),
-        (job(r#"{"n": 4, "to": "4"}"#), "{}".to_owned()),
+        (job(&arguments(3).replace(' ', "\n")), r#"{"n": "a\nb"}"#.to_owned()),
+        (job(&arguments(4)), "{}".to_owned()),
     ];
     let items = messages
         .map(|(payload, headers)| format!(r#"{{"queue": "{queue}", "payload": {payload}, "headers": {headers}}}"#));
@@ -27,7 +27,7 @@ pub async fn push(db: &Database, queue: &str, job_type: &str) {
 async fn odd_messages_run_or_become_dead_letters() {
     for driver in crate::support::DRIVERS {
         let (db, log) = (Database::new().await, Log::default());
-        push(&db, "tasks", "task").await;
+        push(&db, "tasks", "task", |n| format!(r#"{{"n": {n}}}"#)).await;
         let worker = Worker::new().state(log.clone()).handle(log_job).unknown_jobs_wait(BRIEF_WAIT);
         let worker = Running::start(worker, driver.connect(&db.url).await);
         db.session.wait_for(SETTLED).await;

@@ -345,3 +345,32 @@ async fn a_pool_without_queen_serves_the_harness_and_gives_a_worker_a_clear_erro
     }
     assert_eq!(log::lines_with("needs a pool for the queue's own database").len(), 4);
 }
+
+#[tokio::test]
+async fn the_work_of_a_handler_that_stops_early_at_a_shutdown_is_rolled_back() {
+    type Started = Arc<tokio::sync::Notify>;
+    async fn stop_early(_: Book, tx: &Client, started: State<Started>, context: Context) -> Result<u32, JobError> {
+        tx.batch_execute("INSERT INTO booking VALUES (0)").await?;
+        started.0.notify_one();
+        context.cancelled().await;
+        Ok(0)
+    }
+    async fn check<D>(db: &Database, jobs: &D)
+    where
+        D: Clone + Into<queen_jobs::Database>,
+        for<'a> &'a D: queen_jobs::Connection,
+    {
+        db.session.run("DELETE FROM booking").await;
+        let (id, started) = (enqueue(jobs, &Book::default()).await.unwrap(), Started::default());
+        let stopping = Worker::new().state(started.clone()).handle_with_result(once(&db.pool, stop_early));
+        let stats = stopping.stats();
+        stopping.run_until(jobs.clone(), started.notified()).await.unwrap();
+        assert_eq!((stats.ended(Dropped), db.session.one(BOOKED).await.as_str()), (1, ""));
+        assert_eq!(drain(worker(Driver::Sqlx, &db.url).await, jobs.clone()).await, [Done]);
+        assert_eq!(db.session.one(BOOKED).await, "1");
+        assert_eq!(Book::result_of(id).read(jobs).await.unwrap().value, Some(1));
+    }
+    let db = database().await;
+    check(&db, &db.pool).await;
+    check(&db, &queen_jobs::MemoryBackend::new()).await;
+}

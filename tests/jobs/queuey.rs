@@ -116,7 +116,7 @@ async fn a_worker_of_queuey_without_queen_admin_keeps_the_order_of_a_partition()
 #[tokio::test]
 async fn odd_messages_do_not_end_a_consumer_of_queuey() {
     let db = Database::new().await;
-    crate::odd_messages::push(&db, EMAILS, SendEmail::NAME).await;
+    crate::odd_messages::push(&db, EMAILS, SendEmail::NAME, |n| format!(r#"{{"n": {n}, "to": "{n}"}}"#)).await;
     let backend = Arc::new(QueenBackend::new(db.pool.clone()).unknown_jobs_wait(BRIEF_WAIT));
     let log = Log::default();
     let worker = Worker::<AppQueues, _>::builder(backend).handler(Handler(log.clone())).build().await.unwrap();

@@ -284,7 +284,9 @@ async fn a_last_job_runs_only_after_success_in_a_database_and_in_memory() {
 #[tokio::test]
 async fn options_that_a_last_job_or_many_jobs_cannot_have_are_refused() {
     let (db, none) = (&MemoryBackend::new(), Options::default);
-    for options in [none().after(HOUR), none().at(SystemTime::now()), none().unique("a"), none().transaction_id("a")] {
+    for options in
+        [none().after(HOUR), none().at(SystemTime::now()), none().unique_per_job("a"), none().transaction_id("a")]
+    {
         assert!(open_flow_with(db, &Report {}, FlowOptions::default().last_job(options)).await.is_err());
     }
     for options in [none().unique_per_job("a"), none().transaction_id("a")] {

@@ -3,7 +3,7 @@
 use crate::log;
 use crate::support::{Database, Running, Task, wait_for};
 use queen_jobs::AttemptResult::Dead;
-use queen_jobs::{Context, JobError, Pool, State, Worker, enqueue};
+use queen_jobs::{Context, Error, JobError, Pool, State, Worker, enqueue};
 use sqlx::PgPool;
 use std::time::{Duration, Instant};
 
@@ -25,29 +25,48 @@ async fn an_undone_completion_pauses_and_uses_an_attempt() {
     assert_eq!(db.session.number(dead).await, 1);
 }
 
-/// Fails once. The job's number selects the connection, which is in a transaction from 4 on.
-async fn ask(job: Task, State((pool, sqlx)): State<(Pool, PgPool)>, context: Context) -> Result<(), JobError> {
-    match job.n {
-        0 => context.first_time(&pool).await?,
-        1 => context.first_time(&pool.get().await?).await?,
-        2 => context.first_time(&sqlx).await?,
-        3 => context.first_time(&mut *sqlx.acquire().await?).await?,
-        4 => context.first_time(&pool.get().await?.transaction().await?).await?,
-        _ => context.first_time(&mut *sqlx.begin().await?).await?,
-    };
-    if context.attempt() == 1 { Err(JobError::retryable("once")) } else { Ok(()) }
+/// The job's number selects the connection, which is in a transaction from 4 on.
+async fn ask(n: u32, (pool, sqlx): &(Pool, PgPool), context: &Context) -> Result<bool, Error> {
+    match n {
+        0 => context.first_time(pool).await,
+        1 => context.first_time(&pool.get().await?).await,
+        2 => context.first_time(sqlx).await,
+        3 => context.first_time(&mut *sqlx.acquire().await?).await,
+        4 => context.first_time(&pool.get().await?.transaction().await?).await,
+        5 => context.first_time(&mut *sqlx.begin().await?).await,
+        6 => {
+            let client = pool.get().await?;
+            client.batch_execute("BEGIN").await?;
+            let answer = context.first_time(&client).await;
+            client.batch_execute("ROLLBACK").await?;
+            answer
+        }
+        _ => {
+            let mut connection = sqlx.acquire().await?;
+            sqlx::raw_sql("BEGIN").execute(&mut *connection).await?;
+            let answer = context.first_time(&mut *connection).await;
+            sqlx::raw_sql("COMMIT").execute(&mut *connection).await?;
+            answer
+        }
+    }
 }
 
 #[tokio::test]
-async fn first_time_warns_once_outside_a_transaction_and_if_it_is_false_in_a_retry() {
-    for n in 0..6 {
-        log::start();
-        let db = Database::new().await;
-        let pools = (db.pool.clone(), crate::sqlx::pool(&db.url).await);
-        enqueue(&db.pool, &Task { n }).await.unwrap();
-        let worker = Worker::new().group(format!("slip {n}")).state(pools).handle(ask).until_empty();
-        worker.run_until(db.pool.clone(), std::future::pending::<()>()).await.unwrap();
-        let warnings = ["outside a transaction", "false in a retry"].map(|text| log::lines_with(text).len());
-        assert_eq!(warnings, [usize::from(n < 4); 2], "{n}");
+async fn first_time_records_nothing_outside_a_transaction() {
+    async fn ask_all(_: Task, State(pools): State<(Pool, PgPool)>, context: Context) -> Result<(), JobError> {
+        for n in 0..8 {
+            match ask(n, &pools, &context).await {
+                Ok(is_first) => assert!(n >= 4 && is_first == (context.attempt() == 1), "{n}"),
+                Err(error) => assert!(n < 4 && error.to_string().contains("outside a transaction"), "{n}: {error}"),
+            }
+        }
+        if context.attempt() == 1 { Err(JobError::retryable("once")) } else { Ok(()) }
     }
+    log::start();
+    let db = Database::new().await;
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    let worker = Worker::new().state((db.pool.clone(), crate::sqlx::pool(&db.url).await)).handle(ask_all);
+    worker.until_empty().run_until(db.pool.clone(), std::future::pending::<()>()).await.unwrap();
+    assert_eq!(log::lines_with("attempt failed").len(), 1);
+    assert_eq!(db.session.number("SELECT count(*) FROM queen.dlq()").await, 0);
 }

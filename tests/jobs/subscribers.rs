@@ -51,3 +51,18 @@ async fn run_all_leaves_a_blocked_key_until_its_dead_letter_is_repaired() {
     transaction.batch_execute(repair).await.unwrap();
     assert_eq!(run().await, [Done, Done]);
 }
+
+#[tokio::test]
+async fn a_second_handler_for_the_events_of_a_group_is_refused_only_in_the_same_database() {
+    let (db, other) = (Database::new().await, Database::new().await);
+    let rivals = || Subscriber::new("shop", "rivals");
+    let first = rivals().on("a", async |_: serde_json::Value| Ok(())).worker();
+    let first = crate::support::Running::start(first, db.pool.clone());
+    db.session.wait_for("SELECT EXISTS (SELECT FROM queen.workers)").await;
+    for (url, is_refused) in [(&db.url, true), (&other.url, false)] {
+        let second = rivals().on("a", async |_: u8| Ok(())).worker().until_empty();
+        let result = second.run_until(crate::sqlx::pool(url).await, std::future::pending::<()>()).await;
+        assert_eq!(result.is_err_and(|error| error.to_string().contains("a group of its own")), is_refused);
+    }
+    first.stop().await;
+}

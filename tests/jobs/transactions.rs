@@ -109,9 +109,12 @@ async fn a_job_cannot_be_completed_after_its_lease_has_ended() {
 
 /// Fails once, and tries to complete the job in a transaction that does not see the job.
 async fn complete_elsewhere(job: Task, State(pool): State<Pool>, context: Context) -> Result<(), JobError> {
-    let client = pool.get().await?;
-    assert!(context.first_time(&client).await?);
-    context.complete(&client).await?;
+    let mut client = pool.get().await?;
+    assert!(context.first_time(&client).await.is_err(), "as under a worker");
+    let transaction = client.transaction().await?;
+    assert!(context.first_time(&transaction).await?);
+    context.complete(&transaction).await?;
+    transaction.commit().await?;
     if job.n == 1 { Err(JobError::retryable("once")) } else { Ok(()) }
 }
 

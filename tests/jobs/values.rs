@@ -10,6 +10,19 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, UNIX_EPOCH};
 use uuid::Uuid;
 
+#[path = "../../crates/queen-jobs/tests/random_jobs/mod.rs"]
+mod random_jobs;
+
+#[tokio::test]
+async fn random_values_arrive_equal_or_are_refused() {
+    random_jobs::check(&Database::new().await.pool, random_jobs::Way::Enqueue, 400).await;
+}
+
+#[tokio::test]
+async fn random_values_of_last_jobs_arrive_equal_or_are_refused() {
+    random_jobs::check(&Database::new().await.pool, random_jobs::Way::LastJob, 200).await;
+}
+
 #[tokio::test]
 async fn values_arrive_as_in_the_vectors() {
     let vectors: HashMap<String, Vec<Value>> =

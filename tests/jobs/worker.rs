@@ -74,10 +74,17 @@ async fn a_job_runs_once_even_if_it_takes_ten_leases() {
 async fn a_stopped_worker_finishes_its_jobs_or_gives_them_back() {
     let db = Database::new().await;
     let (log, gate) = (Log::default(), Arc::new(Semaphore::new(0)));
-    // Jobs 1 to 7 end when the worker stops. The others would go on.
-    let handler = |job: Task, State(log): State<Log>, State(started): State<Arc<Semaphore>>, context: Context| async move {
+    // Jobs 1 to 7 end when the worker stops, but only the first five without having seen that. The others would go on.
+    type Signals = (Arc<Semaphore>, Arc<tokio::sync::Notify>);
+    let handler = |job: Task, State(log): State<Log>, State((started, stopping)): State<Signals>, context: Context| async move {
         started.add_permits(1);
-        context.cancelled().await;
+        match job.n {
+            ..=5 => stopping.notified().await,
+            _ => {
+                context.cancelled().await;
+                stopping.notify_waiters();
+            }
+        }
         if job.n > 7 {
             std::future::pending::<()>().await;
         }
@@ -86,7 +93,8 @@ async fn a_stopped_worker_finishes_its_jobs_or_gives_them_back() {
     };
     enqueue_many(&db, 1..=10).await;
     let grace = Duration::from_millis(500);
-    let worker = Worker::new().state(log.clone()).state(gate.clone()).grace(grace).handle(handler);
+    let worker =
+        Worker::new().state(log.clone()).state::<Signals>((gate.clone(), Arc::default())).grace(grace).handle(handler);
     let worker = Running::start(worker, db.pool.clone());
     drop(gate.acquire_many(10).await.unwrap());
     let stopped = Instant::now();
@@ -96,10 +104,10 @@ async fn a_stopped_worker_finishes_its_jobs_or_gives_them_back() {
 
     let other = Log::default();
     let worker = Running::start(Worker::new().state(other.clone()).handle(log_job), db.pool.clone());
-    wait_for("the other jobs", async || other.len() == 3).await;
+    wait_for("the other jobs", async || other.len() == 5).await;
     assert!(stopped.elapsed() < Duration::from_secs(30), "the other jobs did not wait for the end of their leases");
     worker.stop().await;
-    assert_eq!(other.sorted(), [(8, 1), (9, 1), (10, 1)]);
+    assert_eq!(other.sorted(), [(6, 1), (7, 1), (8, 1), (9, 1), (10, 1)]);
 }
 
 /// Runs as a process of its own, which [`killed_workers_lose_no_job`] kills. Job 13 kills the process itself.
@@ -212,7 +220,7 @@ async fn scheduled_jobs_can_be_replaced() {
     let db = Database::new().await;
     let log = Log::default();
     let worker = Running::start(Worker::new().state(log.clone()).handle(log_job), db.pool.clone());
-    let soon = || Options::default().after(Duration::from_secs(3)).unique("reminder");
+    let soon = || Options::default().after(Duration::from_secs(3)).unique_per_job("reminder");
     for n in 1..=3 {
         enqueue_with(&db.pool, &Task { n }, soon()).await.unwrap();
     }
@@ -227,7 +235,8 @@ async fn scheduled_jobs_can_be_replaced() {
 #[tokio::test]
 async fn a_unique_job_can_be_enqueued_again_when_it_is_done() {
     let db = Database::new().await;
-    let unique = async |n| enqueue_with(&db.pool, &Task { n }, Options::default().unique("report")).await.unwrap();
+    let unique =
+        async |n| enqueue_with(&db.pool, &Task { n }, Options::default().unique_per_job("report")).await.unwrap();
     let first = unique(1).await;
     assert_eq!(unique(2).await, first);
     let log = Log::default();

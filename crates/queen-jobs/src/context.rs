@@ -6,7 +6,6 @@ use crate::backend::once_outcome::OnceState;
 use crate::backend::progress::ProgressSender;
 use crate::backend::statement::Statement;
 use crate::backend::{Backend, Database};
-use crate::common::log::Warned;
 use crate::errors::Error;
 use crate::job::Job;
 use crate::retry::Retry;
@@ -19,7 +18,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::warn;
 use uuid::Uuid;
 
 /// Describes the running job. A handler gets it as an argument.
@@ -76,8 +74,8 @@ impl Context {
         Self(self.0.clone(), Receiver::Hook)
     }
 
-    /// Returns a context for a test that calls a handler by itself. [`Self::complete`] and [`Self::first_time`] then do
-    /// not use their connection, and [`Self::first_time`] returns true.
+    /// Returns a context for a test that calls a handler by itself. [`Self::complete`] and [`Self::first_time`] then
+    /// store nothing, and [`Self::first_time`] returns true in a transaction.
     pub fn for_test<J: Job>(attempt: u32) -> Self {
         Self::without_database(J::NAME, J::QUEUE, attempt, J::retry())
     }
@@ -194,27 +192,41 @@ impl Context {
     ///
     /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
     /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
-    /// these a clone of the context. A dropped handler is reported after the attempt's [hooks](crate::hooks) have ended,
-    /// and only if neither it nor a hook has completed the job. If it was dropped inside [`Self::complete`], the worker first
+    /// these a clone of the context. A handler that a [hook](crate::hooks) drops is reported when the attempt has ended.
+    /// No dropped handler is reported if the job is completed. If it was dropped inside [`Self::complete`], the worker first
     /// waits for the outcome of that statement. The context of a hook does not report a dropped handler.
     ///
-    /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
+    /// A handler that has seen this, or [`Self::is_cancelled`] as true, may have stopped early, so its `Ok` does not complete
+    /// the job. The worker gives the job back, which is no attempt, and [`once`](crate::once) rolls its work back. Only a
+    /// committed [`Self::complete`] stays.
     pub async fn cancelled(&self) {
         let mut is_stopping = self.0.is_stopping.clone();
         tokio::select! {
             // An error means that the worker does not exist any more, or that there was none, as in a test.
-            true = async { is_stopping.wait_for(|stopping| *stopping).await.is_ok() } => {}
+            true = async { is_stopping.wait_for(|stopping| *stopping).await.is_ok() } => self.record_told(),
             () = self.0.key.progress.wait_until(|| self.is_cancelled()) => {}
         }
     }
 
-    /// Returns whether [`Self::cancelled`] would return at once. Code that blocks its thread should ask from time to time.
+    /// Returns whether [`Self::cancelled`] would return immediately. Code that blocks its thread should ask from time to
+    /// time, and learns here that its time limit is over. After `true`, an `Ok` does not complete the job.
     pub fn is_cancelled(&self) -> bool {
         let has_ended = match self.1 {
             Receiver::Handler => self.delivery().is_cancelled(),
             Receiver::Hook => self.delivery().is_lost(),
         };
-        has_ended || *self.0.is_stopping.borrow()
+        let is_cancelled = has_ended || *self.0.is_stopping.borrow();
+        if is_cancelled {
+            self.record_told();
+        }
+        is_cancelled
+    }
+
+    fn record_told(&self) {
+        match self.1 {
+            Receiver::Handler => self.delivery().record_told(),
+            Receiver::Hook => self.delivery().record_hook_told(),
+        }
     }
 
     /// Completes the job in your transaction, so that your changes and the completion are committed together. If you do
@@ -300,27 +312,21 @@ impl Context {
     /// [`once`](crate::once), it is always true.
     ///
     /// # Errors
-    /// Returns an error if the database refuses the statement, or if only some events of a batch are new. They then come
-    /// again one by one.
+    /// Returns an error if the connection is in no transaction, if the database refuses the statement, or if only some
+    /// events of a batch are new. They then come again one by one.
     pub async fn first_time(&self, mut connection: impl Connection) -> Result<bool, Error> {
-        static CHECKED: Warned = Warned::new();
-        if self.0.database.is_none() || self.once().is_some() {
+        if self.once().is_some() {
             return Ok(true);
         }
-        let is_new = self.mark(&mut connection).await?;
-        // The check can cost a round trip, so each handler gets only one.
-        if CHECKED.insert(&format!("{}\n{}", self.group(), self.job_type()))
-            && connection.commits_each_statement().await
-        {
-            warn!("first_time was called outside a transaction, so a retry will skip the work; use queen_jobs::once");
+        if connection.commits_each_statement().await? {
+            let problem = "first_time was called outside a transaction, where a retry would skip the work; pass the \
+                transaction of your changes, or use queen_jobs::once";
+            return Err(Error::Configuration(problem.to_owned()));
         }
-        if !is_new && self.attempt() > 1 {
-            warn!(
-                "first_time is false in a retry: a failed attempt may have committed only a part of the work; use \
-                 queen_jobs::once"
-            );
+        if self.0.database.is_none() {
+            return Ok(true);
         }
-        Ok(is_new)
+        self.mark(&mut connection).await
     }
 
     async fn mark(&self, connection: &mut impl Connection) -> Result<bool, Error> {

@@ -15,7 +15,7 @@ pub enum Error {
     /// committed, so an `enqueue` that you repeat can store its job twice.
     #[error("the database reported an error: {0}")]
     Database(#[source] BoxError),
-    /// A job or its options could not be written as JSON.
+    /// A job or its options could not be written as JSON, or the job [would not arrive as it is](crate#arguments).
     #[error("the job cannot be written as JSON: {0}")]
     Encode(#[source] serde_json::Error),
     /// The worker or the connection is configured wrongly.

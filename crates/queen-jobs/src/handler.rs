@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// An async function that runs jobs of the type `J`. Its first argument is the job. Up to three more arguments can be
 /// [`Context`] and [`State`], in any order. `Output` is the result of a [`KeepResult`](crate::KeepResult) job.
@@ -51,20 +52,43 @@ pub(crate) async fn within<T>(
 ) -> Result<T, JobError> {
     let unfinished = Unfinished(delivery);
     let result = match limit {
-        Some(limit) => tokio::time::timeout(limit, handler).await.map_err(|_| time_out(limit, delivery))?,
+        Some(limit) => {
+            let _deadline = Deadline::set(limit, delivery);
+            // A handler that blocks its thread returns although its time is over.
+            let result = tokio::time::timeout(limit, handler).await.ok().filter(|_| !delivery.is_overdue());
+            result.ok_or_else(|| time_out(limit, delivery))?
+        }
         None => handler.await,
     };
     std::mem::forget(unfinished);
+    delivery.record_finish();
     result
 }
 
-/// Records that a handler was dropped, which can cancel its threads and tasks. This must not happen earlier: a handler
-/// that still runs could return `Ok` after half of its work.
+/// Records that a handler was dropped, which can cancel its threads and tasks.
 struct Unfinished<'a>(&'a Progress);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         self.0.record_drop();
+    }
+}
+
+/// Lifts the time limit from the threads and tasks of a handler that has ended in time.
+struct Deadline<'a>(&'a Progress);
+
+impl<'a> Deadline<'a> {
+    fn set(limit: Duration, delivery: &'a Progress) -> Self {
+        delivery.set_deadline(Instant::now().checked_add(limit));
+        Self(delivery)
+    }
+}
+
+impl Drop for Deadline<'_> {
+    fn drop(&mut self) {
+        if self.0.state() != AttemptState::TimedOut {
+            self.0.set_deadline(None);
+        }
     }
 }
 

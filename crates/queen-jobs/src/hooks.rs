@@ -53,7 +53,8 @@ pub fn before_enqueue(hook: impl Fn(&mut NewJob<'_>) -> Result<(), BoxError> + S
 }
 
 /// Wraps each call of a handler. The function must await its second argument, and its own result is that of the attempt.
-/// The first hook is the outermost one. [`Worker::timeout`](crate::Worker::timeout) limits only the handler.
+/// The first hook is the outermost one. [`Worker::timeout`](crate::Worker::timeout) limits only the handler, but after that
+/// time, the attempt fails even if the hook returns `Ok`.
 pub fn around_attempt<R>(hook: impl Fn(Context, Next) -> R + Send + Sync + 'static)
 where
     R: Future<Output = Result<(), JobError>> + Send + 'static,

@@ -27,9 +27,9 @@ use serde::de::DeserializeOwned;
 ///
 /// Producers and workers are deployed at different times, so a worker must be able to read jobs that were enqueued
 /// earlier. Renaming the type is safe. Changing [`Self::NAME`], or adding a field without `#[serde(default)]`, turns
-/// waiting jobs into dead letters. An older worker drops a field that it does not know, and logs its name. With
-/// `#[serde(deny_unknown_fields)]`, it leaves such a job to the newer workers, for [a while](crate::Worker::unknown_jobs_wait).
-/// A unit struct such as `struct Cleanup;` denies unknown fields, and can get fields with defaults later.
+/// waiting jobs into dead letters. An older worker never runs a job without a field that it does not know: unless that field
+/// is null, it leaves the job to [the newer workers](crate::Worker::unknown_jobs_wait). So keep a field that you no longer
+/// need until its jobs are gone. A unit struct such as `struct Cleanup;` can get fields with defaults later.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the job type in stored messages.
     const NAME: &'static str;

@@ -7,6 +7,7 @@ use crate::hooks;
 use crate::job::Job;
 use crate::producer::enqueue::{Options, push};
 use crate::producer::statements::push_items;
+use crate::values::encode::SentAs;
 use serde::Serialize;
 
 /// The SQL that stores a job or an event, for a transaction of [Diesel, SeaORM](crate#diesel-and-seaorm) or any other driver.
@@ -16,8 +17,7 @@ use serde::Serialize;
 #[must_use = "nothing is stored until you run the statement"]
 #[non_exhaustive]
 pub struct PushStatement {
-    /// Returns one row, with the text columns `message_id` and `status` of `queen.push_items`. If another job type has the
-    /// key of [`Options::unique`], the status says so, and the log does not.
+    /// Returns one row, with the text columns `message_id` and `status` of `queen.push_items`.
     pub sql: String,
     /// The value of `$1`. Bind it as text.
     pub parameter: String,
@@ -27,9 +27,9 @@ impl PushStatement {
     /// Returns the statement for [`enqueue_with`](crate::enqueue_with).
     ///
     /// # Errors
-    /// Returns an error if the job cannot be written as JSON, if the options do not fit together, or if a hook refuses it.
+    /// Returns an error if the job would not arrive as it is, if the options do not fit together, or if a hook refuses it.
     pub fn job<J: Job>(job: &J, options: Options) -> Result<Self, Error> {
-        Self::new(J::NAME, push(job, options)?)
+        Self::new(J::NAME, push(job, options, SentAs::Text)?)
     }
 
     /// Returns the statement for [`publish_with`](crate::publish_with).

@@ -98,7 +98,9 @@ impl Subscriber {
         let (handler, decode) =
             (Arc::new(handler), |event: &Envelope| crate::values::decode::from_json::<E>(event.payload.get()));
         for name in types {
-            self.worker.handlers.insert(name, JobType::new(None, self.retry, handler.clone(), decode));
+            if self.worker.handlers.insert(name, JobType::new(None, self.retry, handler.clone(), decode)).is_some() {
+                self.worker.mistake.get_or_insert(format!("the event type {name:?} is named twice"));
+            }
         }
         self.handlers.push(json!({"types": types, "batch": batch}));
         self

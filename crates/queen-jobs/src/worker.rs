@@ -25,16 +25,15 @@ pub(crate) mod unknown_jobs;
 use crate::backend::StartAt;
 use crate::backend::settlement::MAX_PAUSE;
 use crate::backend::{DEFAULT_LEASE, Database, Rate, call_timeout};
-use crate::common::log::Warned;
 use crate::context::Context;
 use crate::errors::{Error, JobError};
-use crate::events::{ALL_TYPES, duplicate_subscribers};
+use crate::events::ALL_TYPES;
 use crate::handler::{Handler, Keeping, States};
 use crate::hooks;
 use crate::job::Job;
 use crate::producer::result::KeepResult;
 use crate::retry::Retry;
-use crate::values::decode::decode_job;
+use crate::values::arguments::decode_job;
 use crate::values::envelope::Envelope;
 use crate::values::outcomes::Attempt;
 use attempt::Shared;
@@ -82,7 +81,7 @@ pub struct Worker {
     queues: Vec<String>,
     states: States,
     /// The first mistake in the configuration.
-    mistake: Option<String>,
+    pub(crate) mistake: Option<String>,
     cron: Vec<CronEntry>,
     /// Whether each job gets a lease of its own, because a handler completes jobs in its own transaction.
     has_own_leases: AtomicBool,
@@ -233,8 +232,7 @@ impl Worker {
 
     /// Adds the handler for a job type, and the queue of this type.
     pub fn handle<J: Job, Arguments>(mut self, handler: impl Handler<J, Arguments>) -> Self {
-        let warned = Warned::new();
-        let decode = move |envelope: &Envelope| decode_job(envelope, &warned);
+        let decode = |envelope: &Envelope| decode_job(envelope.payload.get());
         let job_type = JobType::new(Some(J::QUEUE), J::retry(), Arc::new(handler), decode);
         if self.handlers.insert(J::NAME, job_type).is_some() {
             self.mistake.get_or_insert(format!("two handlers for the job type `{}`", J::NAME));
@@ -336,7 +334,7 @@ impl Worker {
     }
 
     /// Sets the longest time of one attempt. The worker drops the handler's future at its next `await`, and tries the
-    /// job again. The default is an hour, and [`Duration::MAX`] means no limit.
+    /// job again. An attempt that blocks its thread beyond this time fails, whatever it returns. The default is an hour, and [`Duration::MAX`] means no limit.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -380,8 +378,8 @@ impl Worker {
     }
 
     /// Lets jobs that this worker cannot run wait so long from their first delivery, instead of turning them into dead letters at
-    /// once: jobs of unknown types, and those whose payload does not fit. Choose more than a deployment takes.
-    /// The default is 15 minutes.
+    /// once: jobs of unknown types, and those whose payload does not fit, or has an argument that their type lacks.
+    /// Choose more than a deployment takes. The default is 15 minutes.
     ///
     /// A job of an unknown type also waits, at any age, while another worker of the group can run it, unless `wait` is zero.
     pub fn unknown_jobs_wait(self, wait: Duration) -> Self {
@@ -466,10 +464,6 @@ impl Worker {
         self.check()?;
         self.log_start();
         self.warn_of_cut_pauses();
-        let _running = self.events.is_some().then(|| {
-            let handlers = self.handlers.iter().map(|(name, job_type)| (*name, job_type.handler_id)).collect();
-            duplicate_subscribers::register(self.all_queues().concat(), self.group.clone(), handlers)
-        });
         crate::common::panic::remember_locations();
         let database = database.into();
         database.0.limit_calls(call_timeout(self.lease));

@@ -74,20 +74,44 @@ async fn a_job_whose_arguments_do_not_fit_waits_15_minutes_unless_the_worker_cho
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_argument_is_logged_once_by_its_name() {
+async fn a_job_with_a_new_argument_waits_for_a_worker_that_has_it() {
+    job!("mail", NewMail { to: String, is_draft: bool });
     log::start();
-    let h = Harness::start(old_worker());
-    for _ in 0..3 {
-        let body = r#"{"job_type": "mail", "payload": {"to": "ada", "dry\nrun": {"secret": 1}}}"#;
-        h.backend.publish_raw(QUEUE, body).unwrap();
-    }
-    h.wait_for("the jobs", || h.backend.acked(QUEUE).len() == 3).await;
-    let [warning] = &log::lines_with("WARN")[..] else { panic!("{:?}", log::lines_with("")) };
-    assert!(warning.contains(r"`mail` has no argument `dry\nrun`") && !warning.contains("secret"), "{warning}");
+    let backend = MemoryBackend::new();
+    enqueue(&backend, &NewMail { to: "secret".to_owned(), is_draft: true }).await.unwrap();
+    old_worker().run_until(backend.clone(), sleep(MINUTE)).await.unwrap();
+    assert!(backend.acked(QUEUE).is_empty() && backend.dead_letters(QUEUE).is_empty());
+    assert!(log::lines_with("job waits for another worker")[0].contains("unknown field `is_draft`"));
+    assert_eq!(log::lines_with("secret"), [""; 0]);
+    Worker::new().handle(succeed::<NewMail>).until_empty().run_until(backend.clone(), pending::<()>()).await.unwrap();
+    assert_eq!(backend.acked(QUEUE)[0].attempt, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn looking_for_dropped_arguments_refuses_no_job() {
+async fn a_second_handler_for_the_events_of_a_group_is_refused() {
+    use queen_jobs::Subscriber;
+    log::start();
+    let first = || Subscriber::new(QUEUE, "service").on("a", succeed::<Mail>).worker();
+    let second = |name| Subscriber::new(QUEUE, "service").on(name, succeed::<Export>).worker();
+    let h = Harness::start(first());
+    sleep(MINUTE).await;
+    for (worker, backend, is_refused) in [
+        (second("a"), h.backend.clone(), true),
+        (second("*"), h.backend.clone(), true),
+        (second("b"), h.backend.clone(), false),
+        (first(), h.backend.clone(), false),
+        (second("a"), MemoryBackend::new(), false),
+    ] {
+        let result = worker.run_until(backend, sleep(MINUTE)).await;
+        assert_eq!(result.is_err_and(|error| error.to_string().contains("a group of its own")), is_refused);
+    }
+    let twice = Subscriber::new(QUEUE, "service").on("a", succeed::<Mail>).on("a", succeed::<Export>).worker();
+    let error = twice.run_until(MemoryBackend::new(), sleep(MINUTE)).await.unwrap_err();
+    assert!(error.to_string().contains("is named twice"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn looking_for_unknown_arguments_refuses_no_job() {
     #[derive(Serialize, Deserialize, PartialEq)]
     struct Rate(f64);
     impl Eq for Rate {}
@@ -175,24 +199,12 @@ async fn until_empty_waits_for_a_rate_limit_but_not_for_later_jobs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_per_job_key_keeps_job_types_apart() {
+async fn a_unique_key_keeps_job_types_apart() {
     log::start();
-    let backend = MemoryBackend::new();
-    for (options, are_same) in
-        [(Options::default().unique_per_job("ada"), false), (Options::default().unique("ada"), true)]
-    {
-        let first = enqueue_with(&backend, &mail("ada"), options.clone()).await.unwrap();
-        assert_eq!(enqueue_with(&backend, &mail("ada"), options.clone()).await.unwrap(), first);
-        assert_eq!(log::lines_with("WARN"), [""; 0]);
-        for _ in 0..2 {
-            assert_eq!(enqueue_with(&backend, &Export {}, options.clone()).await.unwrap() == first, are_same);
-        }
-    }
-    let [warning] = &log::lines_with("WARN")[..] else { panic!("{:?}", log::lines_with("")) };
-    assert!(
-        warning.contains("`export`") && warning.contains("unique_per_job") && !warning.contains("ada"),
-        "{warning}"
-    );
+    let (backend, options) = (MemoryBackend::new(), Options::default().unique_per_job("ada"));
+    let first = enqueue_with(&backend, &mail("ada"), options.clone()).await.unwrap();
+    assert_eq!(enqueue_with(&backend, &mail("ada"), options.clone()).await.unwrap(), first);
+    assert_ne!(enqueue_with(&backend, &Export {}, options).await.unwrap(), first);
 }
 
 #[tokio::test(start_paused = true)]

@@ -181,3 +181,29 @@ async fn a_brief_state_within_a_long_attempt_is_seen() {
     h.wait_for("the end", has_ended).await;
     assert_eq!(seen.into_inner(), (0..=9).collect());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flow_continues_after_its_member_was_deferred_and_has_failed() {
+    #[derive(Serialize, Deserialize)]
+    struct Step {
+        is_member: bool,
+    }
+    impl Job for Step {
+        const NAME: &'static str = "step";
+        const QUEUE: &'static str = "steps";
+    }
+    let h = Harness::start(Worker::new().handle(async |step: Step, context: Context| {
+        match (step.is_member, context.deferrals(), context.attempt()) {
+            (true, 0, _) => Err(JobError::deferred(Duration::from_secs(30), "busy")),
+            (true, _, 1) => Err(JobError::retryable("no")),
+            _ => Ok(()),
+        }
+    }));
+    let flow = queen_jobs::open_flow(&h.backend, &Step { is_member: false }).await.unwrap();
+    let options = queen_jobs::Options::default().flow(flow);
+    let member = queen_jobs::enqueue_with(&h.backend, &Step { is_member: true }, options).await.unwrap();
+    queen_jobs::seal_flow(&h.backend, flow).await.unwrap();
+    h.wait_for("the last job", || h.backend.acked("steps").len() == 2).await;
+    let runs: Vec<_> = h.backend.attempts("steps").iter().map(|job| (job.job_id, job.attempt)).collect();
+    assert_eq!(runs, [(member, 1), (member, 1), (member, 2), (flow, 1)]);
+}

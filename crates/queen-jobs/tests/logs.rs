@@ -86,10 +86,9 @@ async fn the_reason_is_logged_as_a_warning_if_there_are_no_copies_of_dead_letter
 
 /// Users filter by these, as in `RUST_LOG=queen_jobs::worker::run=off`. A module that moves keeps its own as `LOG_TARGET`.
 const TARGETS: &str = "
-    context failover once::run once::watchdog progress queuey signal sql tokio_postgres trace_context unique
-    unknown_jobs worker worker::arguments worker::attempt worker::blocked_keys worker::keep worker::leases
-    worker::presence worker::probe worker::report worker::rivals worker::run worker::settle worker::setup
-    worker::stalls worker::start";
+    failover once::run once::watchdog progress queuey signal sql tokio_postgres trace_context unknown_jobs
+    worker worker::attempt worker::blocked_keys worker::keep worker::leases worker::presence worker::probe
+    worker::report worker::run worker::settle worker::setup worker::stalls worker::start";
 
 /// Reads the source, because most lines need a fault of the database.
 fn targets_in(path: &Path, module: &str) -> BTreeSet<String> {

@@ -83,7 +83,7 @@ async fn jobs_are_unique_only_among_those_with_the_same_key() {
     for options in [Options::default(), Options::default().after(Duration::from_secs(1))] {
         let h = Harness::start(Worker::new().handle(work::<A>));
         for key in ["ada", "bob", "ada"] {
-            enqueue_with(&h.backend, &A(1), options.clone().key(key).unique("sync")).await.unwrap();
+            enqueue_with(&h.backend, &A(1), options.clone().key(key).unique_per_job("sync")).await.unwrap();
         }
         sleep(Duration::from_secs(60)).await;
         assert_eq!(h.backend.acked("a").len(), 2, "{options:?}");

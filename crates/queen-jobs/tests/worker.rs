@@ -211,8 +211,8 @@ async fn run_unique(options: fn(Options, &'static str) -> Options) -> Vec<String
 
 #[tokio::test(start_paused = true)]
 async fn duplicates_of_unique_jobs_do_not_run() {
-    assert_eq!(run_unique(Options::unique).await, ["one", "four"]);
-    assert_eq!(run_unique(Options::unique_until_started).await, ["one", "two", "four"]);
+    assert_eq!(run_unique(Options::unique_per_job).await, ["one", "four"]);
+    assert_eq!(run_unique(Options::unique_per_job_until_started).await, ["one", "two", "four"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,9 +40,9 @@ fn write_file(balances: &[(String, i64)], folder: &Path, context: &Context) -> R
     let mut draft = tempfile::NamedTempFile::new_in(folder).context("cannot create the export")?;
     let mut lines = BufWriter::new(draft.as_file_mut());
     for (account, cents) in balances {
-        // Nothing can interrupt a thread, so it asks. `Ok` would complete the job, and another error would use an attempt.
+        // Nothing can interrupt a thread, so it asks. After `true`, the worker does not complete the job.
         if context.is_cancelled() {
-            return Err(JobError::deferred(Duration::ZERO, "the export was interrupted"));
+            return Ok(());
         }
         writeln!(lines, "{account},{cents}")?;
     }

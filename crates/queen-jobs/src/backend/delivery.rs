@@ -155,6 +155,13 @@ pub(crate) struct Progress {
     was_dropped: AtomicBool,
     has_failed: AtomicBool,
     has_returned: AtomicBool,
+    /// Whether the handler, or what it has spawned, has seen that it should stop.
+    was_told: AtomicBool,
+    was_hook_told: AtomicBool,
+    /// Whether the handler's future has run to its end.
+    has_finished: AtomicBool,
+    /// The end of the time limit, unless the handler has ended before.
+    deadline: Mutex<Option<Instant>>,
     /// How often the settlement has given up waiting for a lock.
     pub lock_timeouts: AtomicU32,
     /// Whether a pop that was to complete the message has got no answer.
@@ -277,7 +284,34 @@ impl Progress {
     /// Returns whether the handler and what it has spawned should stop. A drop alone is no reason: if the handler or a
     /// hook has completed the job, no retry would finish that work.
     pub fn is_cancelled(&self) -> bool {
-        self.is_lost() || (self.was_dropped.load(SeqCst) && self.has_failed.load(SeqCst))
+        self.is_lost() || self.is_overdue() || (self.was_dropped.load(SeqCst) && self.has_failed.load(SeqCst))
+    }
+
+    pub fn set_deadline(&self, deadline: Option<Instant>) {
+        *lock(&self.deadline) = deadline;
+    }
+
+    /// Returns whether the attempt fails by its time limit, whatever the handler returns.
+    pub fn is_overdue(&self) -> bool {
+        let deadline = *lock(&self.deadline);
+        deadline.is_some_and(|deadline| Instant::now() > deadline) && !self.may_be_completed()
+    }
+
+    pub fn record_finish(&self) {
+        self.has_finished.store(true, SeqCst);
+    }
+
+    pub fn record_told(&self) {
+        self.was_told.store(true, SeqCst);
+    }
+
+    pub fn record_hook_told(&self) {
+        self.was_hook_told.store(true, SeqCst);
+    }
+
+    /// Returns whether an `Ok` may stand for only a part of the work. A hook can leave work out only by dropping the handler.
+    pub fn was_told(&self) -> bool {
+        self.was_told.load(SeqCst) || (self.was_hook_told.load(SeqCst) && !self.has_finished.load(SeqCst))
     }
 
     /// Checks the condition now, and whenever [`Self::is_cancelled`] may have changed.

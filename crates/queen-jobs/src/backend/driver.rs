@@ -26,10 +26,10 @@ pub trait Connection: Send {
         None
     }
 
-    /// Returns whether each statement is known to be committed by itself.
+    /// Returns whether each statement is committed by itself.
     #[doc(hidden)]
-    fn commits_each_statement(&mut self) -> impl Future<Output = bool> + Send {
-        async { false }
+    fn commits_each_statement(&mut self) -> impl Future<Output = Result<bool, Error>> + Send {
+        async { Ok(false) }
     }
 }
 

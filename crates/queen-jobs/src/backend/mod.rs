@@ -120,6 +120,8 @@ pub(crate) trait Backend: Send + Sync {
     fn ask<'a>(&'a self, _sql: &'a str, _argument: String) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async { Ok(String::new()) })
     }
+    /// Returns a text that is the same for all connections that lead to the same queues.
+    fn identity(&self) -> BoxFuture<'_, Result<String, Error>>;
     fn link(&self) -> Link {
         Link::default()
     }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum Statement {
-    /// The result is the id of the job. With [`Push::checks_job_type`], a space and the status follow.
+    /// The result is the id of the job.
     #[serde(skip)]
     Push(Push),
     /// The result is the ids of the jobs, separated by spaces.
@@ -112,13 +112,14 @@ pub struct Push {
     pub queue: String,
     pub partition: Option<String>,
     pub body: Box<RawValue>,
+    /// Whether the body must pass through `jsonb`, as one with a repeated key does.
+    pub needs_jsonb: bool,
     pub headers: Headers,
     pub delay: Option<f64>,
     pub deliver_at: Option<f64>,
     pub timer_key: Option<String>,
     pub transaction_id: Option<String>,
     pub unique_until: Option<&'static str>,
-    pub checks_job_type: bool,
     pub flow: Option<Uuid>,
 }
 

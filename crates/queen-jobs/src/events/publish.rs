@@ -4,6 +4,7 @@ use crate::backend::driver::Connection;
 use crate::backend::statement::{Push, Statement};
 use crate::errors::Error;
 use crate::producer::enqueue::submit;
+use crate::values::encode::{Encoded, encode_event};
 use crate::values::headers::Headers;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -39,7 +40,7 @@ impl PublishOptions {
 /// Its member `type` names its type, as `#[serde(tag = "type")]` writes it. Events with the same key keep their order.
 ///
 /// # Errors
-/// Returns an error if the event cannot be written as JSON, or if the database refuses it.
+/// Returns an error if JSON would lose a part of the event, such as a NaN, or if the database refuses it.
 pub async fn publish(
     connection: impl Connection,
     queue: &str,
@@ -72,9 +73,10 @@ pub(crate) fn type_and_push(
     struct Typed {
         r#type: String,
     }
-    let body = serde_json::value::to_raw_value(event).map_err(Error::Encode)?;
+    let Encoded { json: body, needs_jsonb } = encode_event(event).map_err(Error::Encode)?;
     let name = serde_json::from_str::<Typed>(body.get()).unwrap_or_default().r#type;
     let PublishOptions { key: partition, transaction_id, headers } = options;
-    let push = Push { queue: queue.to_owned(), partition, body, headers, transaction_id, ..Push::default() };
+    let push =
+        Push { queue: queue.to_owned(), partition, body, needs_jsonb, headers, transaction_id, ..Push::default() };
     Ok((name, push))
 }

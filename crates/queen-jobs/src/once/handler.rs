@@ -38,6 +38,7 @@ use std::sync::atomic::AtomicBool;
 ///
 /// - What was done before is skipped, also if a person replays it. The handler of a batch gets only the new events.
 /// - An error, a deferral, the time limit and a lost lease roll the work back, and end a statement that still runs.
+/// - So does an `Ok` after the handler has seen [`Context::is_cancelled`] as true.
 /// - A handler that ends the transaction itself gets a dead letter with the code `committed_early`. Savepoints are fine.
 /// - Waiting for a connection uses no attempt, and none of [`Worker::timeout`](crate::Worker::timeout).
 /// - All handlers of a pool leave one of its connections free, if its size is known and above 1.

@@ -12,13 +12,13 @@ use crate::backend::{POOLER_ADVICE, broken};
 use crate::common::lock;
 use crate::context::Context;
 use crate::errors::{Error, JobError};
-use crate::handler::{time_out, within, without_panic};
+use crate::handler::{within, without_panic};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::{Instrument, Span, info, warn};
 
 const OTHER_TRANSACTION: &str = "QN032";
@@ -54,6 +54,8 @@ enum Failure {
     Silent,
     /// The handler was not called: the worker stops, has lost the job, or gets no connection.
     NotBegun,
+    /// The handler has returned after it was told to stop, so it may have done only a part of its work.
+    StoppedEarly,
 }
 
 pub(super) struct Attempt {
@@ -173,7 +175,7 @@ impl Attempt {
             delivery.restart_clock();
             let result = match has_broker {
                 true => self.transact(&mut *transaction, &begun).await,
-                false => self.transact_without_broker(&mut *transaction).await.map_err(Failure::BeforeFinish),
+                false => self.transact_without_broker(&mut *transaction).await,
             };
             match &result {
                 Err(Failure::Silent) => pool.source.close_idle(),
@@ -198,7 +200,6 @@ impl Attempt {
     async fn transact(&mut self, transaction: &mut dyn Transaction, begun: &str) -> Result<(), Failure> {
         let limit = self.state.time_limit;
         let delivery = self.context.message().progress.clone();
-        let started = Instant::now();
         let Begun { id, is_new, role } =
             serde_json::from_str(begun).map_err(|error| Failure::BeforeFinish(broken(error).into()))?;
         self.transaction_id = Some(id.clone());
@@ -209,13 +210,12 @@ impl Attempt {
             finish = within(limit, &delivery, self.work_on_new(transaction, &id)) => finish.map_err(Failure::BeforeFinish)?,
             () = watchdog.silence_in_handler() => return Err(Failure::Silent),
         };
-        // A handler that blocks its thread returns although its time or its lease is over.
-        if let Some(limit) = limit.filter(|limit| started.elapsed() > *limit) {
-            return Err(Failure::BeforeFinish(time_out(limit, &delivery)));
-        }
         self.context.send_last_progress().await;
         if delivery.is_lost() {
             return Err(Failure::AtFinish(Error::LeaseLost));
+        }
+        if delivery.was_told() {
+            return Err(Failure::StoppedEarly);
         }
         // A renewal that misses the job from here on must not take it for cancelled.
         delivery.enter(AttemptState::Completed);
@@ -272,6 +272,7 @@ impl Attempt {
                 warn!("the job is interrupted: its connection to the database has gone silent");
                 return self.give_back_unless_committed().await;
             }
+            Err(Failure::StoppedEarly) => return self.give_back_unless_committed().await,
             Err(Failure::NotBegun) => return self.end(AttemptState::Interrupted),
         };
         match (error.sqlstate().as_deref(), &error) {
@@ -347,14 +348,21 @@ impl Attempt {
     }
 
     /// For a test whose jobs are in memory. The last statement fails if the handler has ignored an error.
-    async fn transact_without_broker(&mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
-        within(self.state.time_limit, self.context.clone().delivery(), self.call_handler(transaction)).await?;
-        transaction.commit_with(&Query::plain(NOTHING)).await.map(drop).map_err(|error| {
-            match error.sqlstate().as_deref() {
+    async fn transact_without_broker(&mut self, transaction: &mut dyn Transaction) -> Result<(), Failure> {
+        let delivery = self.context.message().progress.clone();
+        within(self.state.time_limit, &delivery, self.call_handler(transaction))
+            .await
+            .map_err(Failure::BeforeFinish)?;
+        if delivery.was_told() {
+            return Err(Failure::StoppedEarly);
+        }
+        transaction.commit_with(&Query::plain(NOTHING)).await.map_err(|error| {
+            Failure::BeforeFinish(match error.sqlstate().as_deref() {
                 Some(ABORTED_TRANSACTION) => JobError::retryable(CAUGHT_ERROR),
                 _ => failed("cannot commit", &error),
-            }
-        })
+            })
+        })?;
+        Ok(())
     }
 
     async fn run_in_test(self, lender: Lender) -> Result<(), JobError> {

@@ -1,11 +1,12 @@
 //! Enqueues jobs.
 
-use super::unique::{Unique, warn_of_other_type};
+use super::unique::Unique;
 use crate::backend::driver::Connection;
 use crate::backend::statement::{Push, Statement};
 use crate::errors::Error;
 use crate::hooks;
 use crate::job::{Job, Priority};
+use crate::values::encode::{Encoded, SentAs, encode_job};
 use crate::values::headers::{DEADLINE_HEADER, Headers};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -35,6 +36,12 @@ pub struct Options {
     flow: Option<Uuid>,
 }
 
+#[diagnostic::on_unimplemented(
+    message = "`Options` has no `unique`, which would drop a job for one of another type",
+    label = "call `unique_per_job` instead"
+)]
+pub trait UseUniquePerJob {}
+
 impl Options {
     /// Runs the job after this time.
     pub fn after(self, delay: Duration) -> Self {
@@ -55,26 +62,26 @@ impl Options {
     ///   From its time on, it holds its key like any other job. It is then dropped only if a job with the same key and
     ///   payload waits.
     ///
-    /// Of this option and the three that follow, the last one that you call applies.
+    /// Of this option and the next, the last one that you call applies.
+    #[doc(alias = "unique")]
     pub fn unique_per_job(self, key: impl Into<String>) -> Self {
-        Self { unique: Some(Unique { text: key.into(), is_per_job: true, until: "settled" }), ..self }
+        Self { unique: Some(Unique { text: key.into(), until: "settled" }), ..self }
     }
 
     /// As [`Self::unique_per_job`], but while one job runs, another one can wait. Use it for jobs that read the newest data
     /// when they start.
     pub fn unique_per_job_until_started(self, key: impl Into<String>) -> Self {
-        Self { unique: Some(Unique { text: key.into(), is_per_job: true, until: "started" }), ..self }
+        Self { unique: Some(Unique { text: key.into(), until: "started" }), ..self }
     }
 
-    /// As [`Self::unique_per_job`], but the jobs of all types in the queue share their keys. If a job is dropped for one of
-    /// another type, or replaces it, a warning is logged, once for each type.
-    pub fn unique(self, key: impl Into<String>) -> Self {
-        Self { unique: Some(Unique { text: key.into(), is_per_job: false, until: "settled" }), ..self }
-    }
-
-    /// As [`Self::unique`], but while one job runs, another one can wait.
-    pub fn unique_until_started(self, key: impl Into<String>) -> Self {
-        Self { unique: Some(Unique { text: key.into(), is_per_job: false, until: "started" }), ..self }
+    /// No call compiles. The method exists for its error, because the compiler suggests no doc alias of another crate.
+    ///
+    /// ```compile_fail,E0277
+    /// let options = queen_jobs::Options::default().unique("order-7");
+    /// ```
+    #[doc(hidden)]
+    pub fn unique(self, _: impl UseUniquePerJob) -> Self {
+        self
     }
 
     /// Stores the job only if the queue has had no job with this id in the last hour (queue option
@@ -90,13 +97,13 @@ impl Options {
     }
 
     /// Puts the job into the partition of the queue with this name, for example the name of a customer. Keys of
-    /// [`Self::unique`] are unique in a partition.
+    /// [`Self::unique_per_job`] are unique in a partition.
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
     }
 
-    /// Sets the priority instead of [`Job::PRIORITY`]. Only a normal job can have a [`Self::key`]. Keys of [`Self::unique`]
-    /// are unique within a priority.
+    /// Sets the priority instead of [`Job::PRIORITY`]. Only a normal job can have a [`Self::key`]. Keys of
+    /// [`Self::unique_per_job`] are unique within a priority.
     pub fn priority(self, priority: Priority) -> Self {
         Self { priority: Some(priority), ..self }
     }
@@ -138,7 +145,7 @@ impl Options {
 /// ```
 ///
 /// # Errors
-/// Returns an error if the job cannot be written as JSON, or if the database refuses it.
+/// Returns [`Error::Encode`] if the job [would not arrive as it is](crate#arguments), and an error if the database refuses it.
 pub async fn enqueue<J: Job + Sync>(connection: impl Connection, job: &J) -> Result<Uuid, Error> {
     enqueue_with(connection, job, Options::default()).await
 }
@@ -192,14 +199,13 @@ pub async fn cancel(mut connection: impl Connection, queue: &str, id: Uuid) -> R
 /// Enqueues a job with options, and returns its id.
 ///
 /// # Errors
-/// Returns an error if the job cannot be written as JSON, if the options do not fit together, or if the database refuses
-/// the job.
+/// Those of [`enqueue`], and an error if the options do not fit together.
 pub async fn enqueue_with<J: Job + Sync>(
     connection: impl Connection,
     job: &J,
     options: Options,
 ) -> Result<Uuid, Error> {
-    submit(connection, J::NAME, push(job, options)?, Statement::Push).await
+    submit(connection, J::NAME, push(job, options, SentAs::Text)?, Statement::Push).await
 }
 
 /// Enqueues jobs with the same options in one statement, and returns their ids in the same order.
@@ -233,7 +239,7 @@ pub async fn enqueue_many_with<J: Job + Sync>(
         if options.unique.is_some() {
             return Err(Error::Configuration("a job with a unique key needs a call of enqueue_with".to_owned()));
         }
-        pushes.push(push(job, options)?);
+        pushes.push(push(job, options, SentAs::Text)?);
     }
     for push in &mut pushes {
         hooks::call_before_enqueue(J::NAME, &push.queue, &mut push.headers)?;
@@ -252,7 +258,7 @@ pub async fn enqueue_many_with<J: Job + Sync>(
 
 /// Calls the hooks for a job, and stores it with a statement that returns its id.
 pub(crate) async fn submit(
-    connection: impl Connection,
+    mut connection: impl Connection,
     job_type: &str,
     mut push: Push,
     statement: impl FnOnce(Push) -> Statement,
@@ -260,36 +266,35 @@ pub(crate) async fn submit(
     hooks::call_before_enqueue(job_type, &push.queue, &mut push.headers)?;
     #[cfg(feature = "opentelemetry")]
     let span = crate::opentelemetry::begin_enqueue(job_type, &mut push);
-    let result = store(connection, job_type, statement(push)).await;
+    let result = connection.run(statement(push)).await.and_then(|id| parse_id(&id));
     #[cfg(feature = "opentelemetry")]
     crate::opentelemetry::end_enqueue(&span, result.as_ref());
     result
-}
-
-async fn store(mut connection: impl Connection, job_type: &str, statement: Statement) -> Result<Uuid, Error> {
-    let result = connection.run(statement).await?;
-    let (id, status) = result.split_once(' ').unwrap_or((&result, ""));
-    warn_of_other_type(job_type, status);
-    parse_id(id)
 }
 
 fn parse_id(id: &str) -> Result<Uuid, Error> {
     id.parse().map_err(|_| Error::Configuration(format!("the database returned `{id}` instead of a message id")))
 }
 
-/// Returns the message for a job.
+/// Returns the message for the job of a schedule.
 pub(crate) fn body<J: Job>(job: &J, correlation_id: Option<String>) -> Result<Box<RawValue>, Error> {
+    Ok(message(job, correlation_id, SentAs::Jsonb).map_err(Error::Encode)?.json)
+}
+
+fn message<J: Job>(job: &J, correlation_id: Option<String>, sent_as: SentAs) -> serde_json::Result<Encoded> {
     #[derive(Serialize)]
-    struct Body<'a, J> {
+    struct Body<'a> {
         job_type: &'static str,
-        payload: &'a J,
+        payload: &'a RawValue,
         #[serde(skip_serializing_if = "Option::is_none")]
         correlation_id: Option<String>,
     }
-    serde_json::value::to_raw_value(&Body { job_type: J::NAME, payload: job, correlation_id }).map_err(Error::Encode)
+    let payload = encode_job(job, sent_as)?;
+    let json = serde_json::value::to_raw_value(&Body { job_type: J::NAME, payload: &payload.json, correlation_id })?;
+    Ok(Encoded { json, ..payload })
 }
 
-pub(crate) fn push<J: Job>(job: &J, options: Options) -> Result<Push, Error> {
+pub(crate) fn push<J: Job>(job: &J, options: Options, sent_as: SentAs) -> Result<Push, Error> {
     let partition = match (options.key, options.priority.unwrap_or(J::PRIORITY).partition()) {
         (Some(_), Some(_)) => {
             let problem = "a job with Options::key cannot be urgent or low; leave out the key, or set Priority::Normal";
@@ -298,17 +303,18 @@ pub(crate) fn push<J: Job>(job: &J, options: Options) -> Result<Push, Error> {
         (key, reserved) => key.or(reserved.map(str::to_owned)),
     };
     let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+    let Encoded { json: body, needs_jsonb } = message(job, options.correlation_id, sent_as).map_err(Error::Encode)?;
     let mut push = Push {
         queue: options.queue.unwrap_or_else(|| J::QUEUE.to_owned()),
         partition,
-        body: body(job, options.correlation_id)?,
+        body,
+        needs_jsonb,
         headers: options.headers,
         delay: options.after.map(|delay| delay.as_secs_f64()),
         deliver_at: options.at.map(seconds),
         timer_key: None,
         transaction_id: options.transaction_id,
         unique_until: None,
-        checks_job_type: false,
         flow: options.flow,
     };
     if let Some(unique) = options.unique {

@@ -7,6 +7,7 @@ use crate::backend::driver::Connection;
 use crate::backend::statement::{Members, Push, Statement};
 use crate::errors::Error;
 use crate::job::Job;
+use crate::values::encode::SentAs;
 use crate::values::outcomes::FlowCounts;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -169,7 +170,7 @@ pub async fn open_flow_with<J: Job + Sync>(
     options: FlowOptions,
 ) -> Result<Uuid, Error> {
     let FlowOptions { name, group, last_job: options, members } = options;
-    let last = push(last_job, options)?;
+    let last = push(last_job, options, SentAs::Jsonb)?;
     if last.delay.or(last.deliver_at).is_some() || last.transaction_id.is_some() {
         let problem =
             "the last job of a flow cannot have a time, a unique key or a transaction id; only its members can";

@@ -5,8 +5,8 @@ use crate::backend::statement::{Members, Push, Statement};
 use crate::errors::Error;
 use crate::values::headers::Headers;
 use serde::Serialize;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use uuid::Uuid;
 
 const COMPLETE_WITH_RESULT: &str = "SELECT (a.success AND NOT a.noop)::text FROM queen.ack_batch($1::json) a";
@@ -105,8 +105,6 @@ struct Item<'a> {
     deliver_at: Option<String>,
     timer_key: Option<&'a str>,
     unique_until: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    check_job_type: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     flow_id: Option<Uuid>,
 }
@@ -114,8 +112,7 @@ struct Item<'a> {
 /// Returns the SQL and its argument.
 fn push_one(push: &Push) -> Result<(String, String), Error> {
     let (call, items) = push_items(std::slice::from_ref(push))?;
-    let result = if push.checks_job_type { "concat_ws(' ', message_id, status)" } else { "message_id::text" };
-    Ok((format!("SELECT {result} FROM {call}"), items))
+    Ok((format!("SELECT message_id::text FROM {call}"), items))
 }
 
 fn push_many(pushes: &[Push]) -> Result<(String, String), Error> {
@@ -135,20 +132,14 @@ pub(crate) fn push_items(pushes: &[Push]) -> Result<(String, String), Error> {
         deliver_at: push.deliver_at.map(time),
         timer_key: push.timer_key.as_deref(),
         unique_until: push.unique_until,
-        check_job_type: push.checks_job_type,
         flow_id: push.flow,
     });
     let items = serde_json::to_string(&items.collect::<Vec<_>>()).map_err(Error::Encode)?;
     // `jsonb` refuses the character NUL and half a surrogate pair, and keeps only the last of two equal keys.
-    let is_plain = !items.contains("\\u0000") && pushes.iter().all(|push| reads_back(push.body.get()));
+    let has_nul = items.contains(r"\u0000") && items.replace(r"\\", "").contains(r"\u0000");
+    let is_plain = !has_nul && !pushes.iter().any(|push| push.needs_jsonb);
     let argument = if is_plain { "$1" } else { "$1::text::jsonb::text" };
     Ok((format!("queen.push_items({argument})"), items))
-}
-
-/// Returns whether JSON has the same length after it is read and written. It loses a repeated key, which
-/// `#[serde(flatten)]` can write, but which no handler could read.
-fn reads_back(json: &str) -> bool {
-    serde_json::from_str::<Value>(json).is_ok_and(|value| value.to_string().len() == json.len())
 }
 
 /// Writes seconds since 1970 as a time. One after the year 9999 becomes the latest, which the database also refuses.

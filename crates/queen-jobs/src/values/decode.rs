@@ -1,21 +1,12 @@
 //! Decodes payloads. An error names the field and the expected type, but no value: error texts are stored in plain text,
 //! also where payloads are encrypted.
 
-use super::envelope::Envelope;
 use super::floats::parse;
-use super::no_arguments::without_arguments;
-use crate::common::log::{Escaped, Warned};
-use crate::job::Job;
+use super::no_arguments::without_absent_arguments;
 use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
-use serde_ignored::Path;
 use serde_path_to_error::Segment;
 use std::iter::once;
-use tracing::warn;
-
-const LOG_TARGET: &str = "queen_jobs::worker::arguments";
-
-const MAX_NAME_BYTES: usize = 100;
 
 /// The beginnings of serde's texts that have only names and lengths.
 const WITHOUT_VALUE: [&str; 5] =
@@ -116,35 +107,9 @@ impl IntoDeserializer<'_> for FieldNamer<'_> {
     }
 }
 
-/// As [`from_json`], for a payload that may have no arguments.
+/// As [`from_json`], for a payload that may have no arguments, or unknown ones that are null.
 pub(crate) fn job_from_json<J: DeserializeOwned>(json: &str) -> serde_json::Result<J> {
-    from_json(json).or_else(|error| without_arguments(json).ok_or(error))
-}
-
-/// Decodes a job, and warns of the arguments that its type drops.
-pub(crate) fn decode_job<J: Job>(envelope: &Envelope, warned: &Warned) -> Result<J, serde_json::Error> {
-    let (mut json, mut dropped) = (serde_json::Deserializer::from_str(envelope.payload.get()), Vec::new());
-    let job = serde_ignored::deserialize(&mut json, |path| match path {
-        // Deeper keys can be data.
-        Path::Map { parent, key } if is_top(parent) => dropped.push(key),
-        _ => {}
-    });
-    // serde_ignored refuses some keys of maps that serde_json accepts, such as floats.
-    let Ok(job) = job else { return job_from_json(envelope.payload.get()) };
-    for name in dropped.iter().map(|name| &name[..name.floor_char_boundary(MAX_NAME_BYTES)]) {
-        if warned.insert(name) {
-            warn!(target: LOG_TARGET, "the job `{}` has no argument `{}` in this worker, and runs without it", J::NAME, Escaped(name));
-        }
-    }
-    Ok(job)
-}
-
-fn is_top(path: &Path<'_>) -> bool {
-    match path {
-        Path::Root => true,
-        Path::Some { parent } | Path::NewtypeStruct { parent } => is_top(parent),
-        _ => false,
-    }
+    from_json(json).or_else(|error| without_absent_arguments(json).ok_or(error))
 }
 
 #[cfg(test)]

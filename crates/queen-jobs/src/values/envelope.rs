@@ -1,7 +1,7 @@
 //! The JSON of a job in a stored message. The crate `queuey` writes the same JSON.
 
 use super::floats::parse;
-use super::no_arguments::without_arguments;
+use super::no_arguments::without_absent_arguments;
 use crate::job::Job;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -97,7 +97,7 @@ impl Envelope {
     pub fn decode<J: Job>(&self) -> Result<J, serde_json::Error> {
         let json = self.payload.get();
         // A caller may tell job types apart by whether they decode.
-        parse(json).or_else(|error| without_arguments(json).filter(|_| self.job_type == J::NAME).ok_or(error))
+        parse(json).or_else(|error| without_absent_arguments(json).filter(|_| self.job_type == J::NAME).ok_or(error))
     }
 }
 

@@ -40,8 +40,8 @@ pub enum AttemptResult {
     Deferred,
     /// The job becomes a dead letter.
     Dead,
-    /// The worker has dropped the handler, because the job's lease has ended, or because the worker has stopped. The job
-    /// runs again.
+    /// The worker has dropped the handler, because the job's lease has ended, or because the worker has stopped. Or the
+    /// handler has returned after it was [told to stop](crate::Context::cancelled). The job runs again.
     Dropped,
 }
 

@@ -1,10 +1,15 @@
 //! Writes results and progress as JSON that the broker accepts.
 
+use super::encode::loss_in;
+use super::shape::Shape;
+use crate::common::panic::catch;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 /// The broker's limit for the JSON text of a result or a progress.
 const MAX_BYTES: usize = 65_536;
+
+const NO_JSON: &str = "is no JSON: its Serialize has failed, as for a map whose keys are no strings";
 
 /// What a job has returned, as a member of its acknowledgment.
 #[derive(Clone, Debug, Serialize)]
@@ -18,14 +23,19 @@ pub enum Returned {
 
 impl Returned {
     pub(crate) fn new(value: &impl Serialize) -> Self {
-        storable(value).map_or_else(|problem| Self::Problem(format!("the result {problem}")), Self::Value)
+        let shape = catch(|| Shape::of(value)).ok().and_then(Result::ok).ok_or_else(|| NO_JSON.to_owned());
+        let json = shape.and_then(|shape| match loss_in(&shape) {
+            Some(loss) => Err(format!("cannot be written as JSON: {loss}")),
+            None => storable(&shape),
+        });
+        json.map_or_else(|problem| Self::Problem(format!("the result {problem}")), Self::Value)
     }
 }
 
 /// Returns the JSON of a value, or the end of a sentence about its problem, which does not quote the value.
 pub(crate) fn storable(value: &impl Serialize) -> Result<Box<RawValue>, String> {
-    let Ok(Ok(json)) = crate::common::panic::catch(|| serde_json::value::to_raw_value(value)) else {
-        return Err("is no JSON: its Serialize has failed, as for a map whose keys are no strings".to_owned());
+    let Ok(Ok(json)) = catch(|| serde_json::value::to_raw_value(value)) else {
+        return Err(NO_JSON.to_owned());
     };
     let text = json.get();
     if text.len() > MAX_BYTES {

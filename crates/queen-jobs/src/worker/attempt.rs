@@ -12,7 +12,7 @@ use crate::common::panic::{Panic, with_sources};
 use crate::context::{Context, Fields};
 use crate::events::ALL_TYPES;
 use crate::events::outages::Outages;
-use crate::handler::{within, without_panic};
+use crate::handler::{time_out, within, without_panic};
 use crate::hooks;
 #[cfg(feature = "opentelemetry")]
 use crate::opentelemetry::is_span_recorded;
@@ -120,6 +120,7 @@ impl Shared {
                 is_ordered: mode == Mode::Ordered,
                 is_once: context.once().is_some(),
                 is_batch,
+                was_told: context.delivery().was_told(),
                 attempt: job.attempt,
                 retry,
                 random: fastrand::f64(),
@@ -138,7 +139,9 @@ impl Shared {
             if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
                 self.warn_of_deferred_batch(&job);
             }
-            if let Some(Returned::Problem(problem)) = context.delivery().result() {
+            if matches!(settlement, Settlement::Released { .. }) && facts.was_told {
+                info!("the job is not completed, because it was told to stop");
+            } else if let Some(Returned::Problem(problem)) = context.delivery().result() {
                 log_text!(warn, job, "job has no result: {problem}");
             }
             #[cfg(feature = "opentelemetry")]
@@ -211,6 +214,11 @@ impl Shared {
                 }
                 false => within(timeout, context.delivery(), handler).await,
             };
+            // A hook can have swallowed the error.
+            let result = result.and_then(|()| match context.delivery().state() {
+                AttemptState::TimedOut => Err(time_out(self.worker.timeout, context.delivery())),
+                _ => Ok(()),
+            });
             settle(Outcome::Returned(result))
         };
         // Not only the handler's future may panic, but also the code that decodes the job, writes the error's text, or

@@ -13,6 +13,8 @@ pub(super) struct Facts {
     pub is_ordered: bool,
     pub is_once: bool,
     pub is_batch: bool,
+    /// Whether the handler has seen that it should stop, and so may have returned early.
+    pub was_told: bool,
     pub attempt: u32,
     pub retry: Retry,
     /// For the jitter, uniform in `[0, 1)`.
@@ -44,6 +46,7 @@ pub(super) fn end_of(state: AttemptState, own: Settlement, facts: &Facts) -> End
             let report = async {}.boxed().shared();
             Settlement::CompletedByHandler(Box::new(IfUndone { settlement: undone(facts), report }))
         }
+        (_, Settlement::Completed) if facts.was_told => Settlement::GIVEN_BACK,
         (_, own) if facts.is_batch => for_batch(own),
         (_, own) => own,
     };
@@ -150,6 +153,7 @@ mod tests {
                 is_ordered: has("ordered"),
                 is_once: has("once"),
                 is_batch: has("batch"),
+                was_told: has("was_told"),
                 attempt: if has("last_attempt") { Retry::default().max_attempts() } else { 1 },
                 ..Facts::default()
             };

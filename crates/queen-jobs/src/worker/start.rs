@@ -4,15 +4,17 @@ use super::heartbeat::{HeartbeatSender, new_name};
 use super::leases::Leases;
 use super::probe::Probe;
 use super::schedules_and_rates::SchedulesAndRates;
-use super::setup::{Setup, declare_at_start};
+use super::setup::{Setup, declare_at_start, wait_for_primary};
 use super::stalls::Stalls;
 use super::{Worker, main_loop};
-use crate::backend::Database;
+use crate::backend::{Backend, Database};
 use crate::errors::Error;
+use crate::events::duplicate_subscribers::{Subscription, register};
 use crate::once::supervisor::Supervisor;
 use crate::once::watchdog::Sweeper;
 use futures_util::FutureExt;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use tracing::info;
 
 pub(super) async fn run(worker: Worker, database: Database, stop: impl Future<Output = ()>) -> Result<(), Error> {
@@ -32,6 +34,9 @@ async fn serve(
 ) -> Result<(), Error> {
     let (mut stop, broker) = (pin!(stop), database.0.clone());
     let Some(setup) = declare_at_start(&*broker, &worker, stop.as_mut()).await? else {
+        return Ok(());
+    };
+    let Some(_subscription) = wait_for_primary(stop.as_mut(), || subscribe(&worker, &*broker)).await? else {
         return Ok(());
     };
     *worker.has_own_leases.get_mut() = worker.uses_once();
@@ -60,6 +65,14 @@ async fn serve(
     declarations.stop().await;
     heartbeats.stop().await;
     declared.map(drop)
+}
+
+async fn subscribe(worker: &Worker, broker: &dyn Backend) -> Result<Option<Arc<Subscription>>, Error> {
+    if worker.events.is_none() {
+        return Ok(None);
+    }
+    let handlers = worker.handlers.iter().map(|(name, job_type)| (*name, job_type.handler_id)).collect();
+    register(broker.identity().await?, worker.all_queues().concat(), worker.group.clone(), handlers).map(Some)
 }
 
 /// Declares rate limits and schedules. Returns `None` if `stop` is ready before.

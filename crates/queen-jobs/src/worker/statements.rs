@@ -264,6 +264,12 @@ impl<D: Executor> Backend for D {
         Box::pin(async move { Ok(self.query(Line::Settling, sql, &argument).await?.concat()) })
     }
 
+    fn identity(&self) -> BoxFuture<'_, Result<String, Error>> {
+        let sql = "SELECT concat_ws($1::text, extract(epoch FROM pg_postmaster_start_time()), current_database(),
+                                    current_setting('queen.tenant', true))";
+        self.ask(sql, " ".to_owned())
+    }
+
     fn link(&self) -> Link {
         Executor::link(self)
     }

@@ -114,9 +114,9 @@ impl Connection for &mut PgConnection {
         Some(Box::new(&mut **self))
     }
 
-    async fn commits_each_statement(&mut self) -> bool {
-        !sqlx::Connection::is_in_transaction(&**self)
-            && sqlx::raw_sql(OUTSIDE_TRANSACTION).fetch_all(&mut **self).await.is_ok_and(|rows| !rows.is_empty())
+    async fn commits_each_statement(&mut self) -> Result<bool, Error> {
+        Ok(!sqlx::Connection::is_in_transaction(&**self)
+            && !sqlx::raw_sql(OUTSIDE_TRANSACTION).fetch_all(&mut **self).await?.is_empty())
     }
 }
 
@@ -129,8 +129,8 @@ impl Connection for &PgPool {
         Ok(result)
     }
 
-    async fn commits_each_statement(&mut self) -> bool {
-        true
+    async fn commits_each_statement(&mut self) -> Result<bool, Error> {
+        Ok(true)
     }
 }
 

@@ -157,7 +157,7 @@ impl driver::Pool for Pool {
 
 /// Runs a statement of the library. Works for all types that have tokio-postgres's method `query_typed`.
 macro_rules! implement_connection {
-    ($($connection:ty $(=> $client:ident)?),*) => {$(
+    (is_transaction = $is_transaction:literal: $($connection:ty $(=> $client:ident)?),*) => {$(
         impl Connection for &$connection {
             async fn run(&mut self, statement: Statement) -> Result<String, Error> {
                 let (sql, argument) = statement.sql()?;
@@ -170,23 +170,27 @@ macro_rules! implement_connection {
                 Some(Box::new(client))
             }
 
-            async fn commits_each_statement(&mut self) -> bool {
-                let answer = self.simple_query(OUTSIDE_TRANSACTION).await.unwrap_or_default();
-                answer.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_)))
+            async fn commits_each_statement(&mut self) -> Result<bool, Error> {
+                if $is_transaction {
+                    return Ok(false);
+                }
+                let answer = self.simple_query(OUTSIDE_TRANSACTION).await?;
+                Ok(answer.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))))
             }
         }
     )*};
 }
 
-implement_connection!(Client, Transaction<'_> => client, Object, deadpool_postgres::Transaction<'_> => client);
+implement_connection!(is_transaction = false: Client, Object);
+implement_connection!(is_transaction = true: Transaction<'_> => client, deadpool_postgres::Transaction<'_> => client);
 
 impl Connection for &Pool {
     async fn run(&mut self, statement: Statement) -> Result<String, Error> {
         (&self.get().await?).run(statement).await
     }
 
-    async fn commits_each_statement(&mut self) -> bool {
-        true
+    async fn commits_each_statement(&mut self) -> Result<bool, Error> {
+        Ok(true)
     }
 }
 

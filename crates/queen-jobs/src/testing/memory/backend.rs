@@ -77,6 +77,10 @@ impl Backend for MemoryBackend {
         false
     }
 
+    fn identity(&self) -> BoxFuture<'_, Result<String, Error>> {
+        Box::pin(async { Ok(format!("{:p}", self.0)) })
+    }
+
     fn limit_calls(&self, _: Duration) {}
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {

@@ -301,7 +301,7 @@ impl MemoryBackend {
     /// Returns an error if `body` is not JSON. queen does not store such messages either.
     pub fn publish_raw(&self, queue: &str, body: &str) -> Result<Uuid, Error> {
         let body = RawValue::from_string(body.to_owned()).map_err(Error::Encode)?;
-        Ok(self.add(self.new_job(queue, body, Duration::ZERO), None).0)
+        Ok(self.add(self.new_job(queue, body, Duration::ZERO), None))
     }
 
     fn new_job(&self, queue: &str, body: Box<RawValue>, delay: Duration) -> Stored {
@@ -335,26 +335,21 @@ impl MemoryBackend {
         let awaits_key = timer_key.is_some() && push.unique_until.is_some();
         let (headers, job) = (Some(headers), self.new_job(&queue, body, delay));
         let job = Stored { partition, headers, timer_key, transaction_id, awaits_key, flow: push.flow, ..job };
-        match self.add(job, push.unique_until) {
-            (id, Some(status)) if push.checks_job_type => format!("{id} {status}"),
-            (id, _) => id.to_string(),
-        }
+        self.add(job, push.unique_until).to_string()
     }
 
-    /// Stores a job, unless it is a duplicate. Returns the id of the stored job, and the status of `queen.push_items` if
-    /// a job of another type had the key.
-    fn add(&self, job: Stored, unique_until: Option<&str>) -> (Uuid, Option<&'static str>) {
+    /// Stores a job, unless it is a duplicate. Returns the id of the stored job.
+    fn add(&self, job: Stored, unique_until: Option<&str>) -> Uuid {
         let (now, mut queues) = (Instant::now(), self.lock());
         queues.admit_due(now);
-        let has_other_type = |one: &Stored| one.envelope().job_type != job.envelope().job_type;
         let is_original = |one: &&Stored| {
             !job.awaits_key && one.holds_key_of(&job) && !(one.is_started && unique_until == Some("started"))
         };
         let taken = queues.taken.values().map(|(_, job)| job);
         if let Some(original) = queues.waiting.iter().chain(taken).find(is_original) {
-            let (id, status) = (original.id, has_other_type(original).then_some("duplicate_of_other_type"));
+            let id = original.id;
             queues.add_member(job.flow, &job.queue, id);
-            return (id, status);
+            return id;
         }
         let is_replaced = |one: &Stored| {
             job.timer_key.is_some()
@@ -363,7 +358,6 @@ impl MemoryBackend {
                 && !one.is_started
         };
         let replaced = queues.waiting.iter().position(is_replaced).map(|index| queues.waiting.remove(index));
-        let status = replaced.as_ref().is_some_and(has_other_type).then_some("replaced_other_type");
         let job = queues.enrol(job);
         if let Some(replaced) = &replaced {
             queues.hand_over(replaced, job.id);
@@ -372,7 +366,7 @@ impl MemoryBackend {
         queues.waiting.push(job);
         drop(queues);
         self.0.changed.notify_waiters();
-        (id, status)
+        id
     }
 
     /// Replaces the coming runs of a schedule by copies of `job`. Returns the milliseconds until the first one.
