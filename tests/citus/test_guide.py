@@ -258,7 +258,7 @@ def test_python_has_its_options_and_hooks(shop, monkeypatch):
         book.enqueue(node, "py", 0)
         connection.rollback()
         # psycopg prepares a statement after five calls.
-        assert len({book.with_options(unique="x").enqueue(node, "py", 1) for _ in range(12)}) == 1
+        assert len({book.with_options(unique_per_job="x").enqueue(node, "py", 1) for _ in range(12)}) == 1
         book.enqueue_many(node, [{"customer": "py", "number": 2}])
         publish(node, "payments", {"type": "Paid", "payload": {"number": "100% 'é'"}}, key="py")
         assert cancel(node, "payments", book.with_options(after=3600).enqueue(node, "py", 4)) == "cancelled"
@@ -303,7 +303,7 @@ def test_typescript_has_its_options_and_hooks(shop, tmp_path):
         await client.query("BEGIN");
         await book.enqueue(node, 0, {{ key: "ts" }});
         await client.query("ROLLBACK AND CHAIN");
-        for (const n of [1, 1]) await book.enqueue(node, n, {{ key: "ts", unique: "x" }});
+        for (const n of [1, 1]) await book.enqueue(node, n, {{ key: "ts", uniquePerJob: "x" }});
         await book.enqueueMany(node, [2], {{ key: "ts" }});
         await publish(node, "payments", {{ type: "Paid", payload: 3 }}, {{ key: "ts" }});
         await book.cancel(node, await book.enqueue(node, 4, {{ key: "ts", delay: "1h" }}));

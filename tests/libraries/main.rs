@@ -33,8 +33,8 @@ fn unpack_program(release: &str, language: &str, library: &str) -> Result<PathBu
     Ok(folder.join(language))
 }
 
-/// Makes the edits that upgrade steps ask for. Each is a line `LANGUAGE/FILE: OLD => NEW` of `differences/programs.txt`.
-/// It is for today's library, and for that of the release too if it begins with `both `.
+/// Makes the edits that upgrade steps ask for. Each is a line `LANGUAGE/FILE: OLD => NEW` of `differences/programs.txt`,
+/// and replaces each OLD. It is for today's library, and for that of the release too if it begins with `both `.
 fn follow_upgrade_steps(release: &str, language: &str, library: &str, folder: &Path) -> Result<(), Failed> {
     let list = std::fs::read_to_string(format!("{TESTS}/releases/{release}/differences/programs.txt"));
     let list = list.unwrap_or_default();
@@ -43,7 +43,7 @@ fn follow_upgrade_steps(release: &str, language: &str, library: &str, folder: &P
         let parts = line.split_once(": ").and_then(|(file, edit)| Some((folder.join(file), edit.split_once(" => ")?)));
         let (path, (old, new)) = parts.ok_or_else(|| format!("not an edit: {line}"))?;
         let source = std::fs::read_to_string(&path)?;
-        assert_eq!(source.matches(old).count(), 1, "{line}");
+        assert!(source.contains(old), "{line}");
         std::fs::write(path, source.replace(old, new))?;
     }
     Ok(())

@@ -45,11 +45,16 @@ impl Deployment {
 
     /// Starts a worker, and waits until its schedule and its rate hold.
     async fn start(&self, code: usize) -> Worker {
+        self.start_with(code, json!({})).await
+    }
+
+    async fn start_with(&self, code: usize, own_settings: Value) -> Worker {
         let settings = match self.settings {
             Settings::Options => json!({"unknown_jobs_wait": 900, "grace": self.limits.0, "lease": 15}),
             Settings::Defaults => json!({"grace": null, "lease": null, "concurrency": null}),
         };
         let settings = with(settings, json!({"code": code, "cron": CRON[code - 1], "rate": [RATE[code - 1], 1]}));
+        let settings = with(settings, own_settings);
         let mut command = self.programs[code - 1].command();
         if self.scene.language.has_processes {
             // The wrapper needs the source.
@@ -163,6 +168,46 @@ async fn deploy_and_roll_back(deployment: Deployment) {
 pub async fn a_deployment_from_the_previous_library_loses_no_job_and_no_run(language: Language) {
     let previous = older().pop().unwrap();
     deploy_and_roll_back(Deployment::new(language, previous, Settings::Options).await).await;
+}
+
+pub async fn a_deployment_that_adds_an_argument_runs_no_job_without_it(language: Language) {
+    let deployment = Deployment::new(language, CURRENT, Settings::Options).await;
+    let scene = &deployment.scene;
+    let alive = "SELECT count(*) FROM queen.worker_report WHERE NOT is_stopped";
+    let reported = async |count| wait_for("a report", async || scene.session.number(alive).await == count).await;
+    // The old worker's wait is always over, and the new one is busy: only its report keeps the jobs.
+    let old = deployment.start_with(1, json!({"unknown_jobs_wait": BRIEF_WAIT})).await;
+    reported(1).await;
+    let busy = deployment.start_with(2, json!({"concurrency": 1})).await;
+    reported(2).await;
+    deployment.push("export", "long", json!({"ms": 86_400_000})).await;
+    scene.event("start", "long").await;
+
+    let partial = ["a", "b", "c"];
+    for id in partial {
+        deployment.push("refund", id, json!({"cents": 500})).await;
+    }
+    deployment.push("refund", "of old code", json!({})).await;
+    deployment.push("refund", "without cents", json!({"cents": null})).await;
+    scene.event_in(&old, "done", "of old code: all").await;
+    scene.event_in(&old, "done", "without cents: all").await;
+    let refusals = || old.log().matches("unknown field `cents`").count();
+    let dead = "SELECT count(*) FROM queen.dlq('shop')";
+    wait_for("two refusals of each job", async || {
+        assert_eq!(scene.session.number(dead).await, 0);
+        assert_eq!(scene.attempts("a: all"), [0; 0], "the old worker has dropped the argument");
+        refusals() >= 2 * partial.len()
+    })
+    .await;
+
+    let _new = deployment.start(2).await;
+    deployment.stop(old).await;
+    for id in partial {
+        scene.event("done", &format!("{id}: 500")).await;
+        assert_eq!((scene.attempts(&format!("{id}: 500")), scene.attempts(&format!("{id}: all"))), (vec![1], vec![]));
+    }
+    assert_eq!(scene.session.number(dead).await, 0);
+    drop(busy);
 }
 
 /// Reports a worker that has the job `export`, and stays alive until it is reported as stopped.

@@ -31,6 +31,7 @@ macro_rules! in_all_forms {
 pub fn trials() -> Vec<Trial> {
     in_all_forms![
         the_work_of_a_killed_worker_is_done_again: Batch,
+        the_work_of_a_handler_that_stops_early_is_done_again: Job,
         a_worker_that_wakes_after_its_lease_has_expired_commits_nothing: Event,
         a_lease_that_ends_unnoticed_rolls_the_work_back: Job,
         a_pool_smaller_than_the_concurrency_costs_no_attempt: Job,
@@ -60,6 +61,21 @@ async fn the_work_of_a_killed_worker_is_done_again(language: Language, form: For
     let _successor = ledger.worker(json!({}));
     ledger.scene.settled().await;
     ledger.assert_booked_once(ENTRIES).await;
+}
+
+async fn the_work_of_a_handler_that_stops_early_is_done_again(language: Language, form: Form) {
+    let ledger = Ledger::new(language, form).await;
+    let ids = form.one_call();
+    ledger.push(ids).await;
+    let mut stopped = ledger.worker(json!({"fault": "obey", "attempts": 1}));
+    ledger.wait_for_inserts(ids, 1).await;
+    stopped.stop().await;
+    assert_eq!(ledger.booked("service").await, [""; 0]);
+
+    let _successor = ledger.worker(json!({"attempts": 1}));
+    ledger.scene.settled().await;
+    assert_eq!(ledger.scene.attempts("a"), [1, 1]);
+    ledger.assert_booked_once(ids).await;
 }
 
 async fn a_worker_that_wakes_after_its_lease_has_expired_commits_nothing(language: Language, form: Form) {

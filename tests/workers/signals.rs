@@ -12,18 +12,47 @@ const GOES_ON: &str = "go on although their jobs are given back";
 pub async fn a_signal_lets_running_jobs_end_and_starts_no_others(language: Language) {
     for (signal, name) in [(SIGTERM, "task"), (SIGINT, "thread")] {
         let scene = Scene::new(language).await;
-        scene.push([job(name, "running", &["told gate"]), task("waiting", &["done"])]).await;
-        let mut worker = scene.worker(json!({"concurrency": 1}));
+        // The second job shows when the signal has arrived.
+        let running = [job(name, "running", &["gate"]), job(name, "witness", &["told gate"])];
+        scene.push(running.into_iter().chain([task("waiting", &["done"])])).await;
+        let mut worker = scene.worker(json!({"concurrency": 2}));
         scene.event("start", "running").await;
+        scene.event("start", "witness").await;
         worker.signal(signal);
-        scene.event("told", "running").await;
+        scene.event("told", "witness").await;
         scene.open_gate();
         assert!(worker.exit().await.success());
         scene.event("done", "running").await;
         assert_eq!(scene.attempts("waiting"), [0; 0]);
-        assert_eq!(scene.unsettled().await, 1, "the job that has ended is settled");
+        assert_eq!(scene.unsettled().await, 2, "only the job that has not asked about the stop is completed");
+        let outcome = format!(
+            "SELECT r.outcome FROM queen.messages('{QUEUE}') m, queen.job_result('{QUEUE}', m.message_id) r
+              WHERE m.transaction_id = 'running'"
+        );
+        assert_eq!(scene.session.one(&outcome).await, "completed");
         assert!(!worker.log().contains(GOES_ON));
     }
+}
+
+pub async fn a_job_that_stops_early_runs_again_until_each_row_is_done(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.configure(json!({"maxDeliveries": 2})).await;
+    let names = ["task", "thread"];
+    scene.push(names.map(|name| job(name, name, &["rows:100"]))).await;
+    for _ in 0..2 {
+        let mut worker = scene.worker(json!({"attempts": 1}));
+        for name in names {
+            scene.event_in(&worker, "row 3", name).await;
+        }
+        worker.stop().await;
+        assert_eq!((scene.unsettled().await, scene.all("row 4").len()), (2, 0));
+    }
+    scene.open_gate();
+    let _worker = scene.worker(json!({"attempts": 1}));
+    scene.settled().await;
+    scene.assert_no_dead_letter().await;
+    assert!((4..100).all(|row| scene.all(&format!("row {row}")).len() == names.len()));
+    assert_eq!(names.map(|name| scene.attempts(name)), [[1, 1, 1]; 2]);
 }
 
 pub async fn a_second_signal_ends_the_worker_at_once(language: Language) {

@@ -168,16 +168,17 @@ pub async fn an_old_process_gives_no_event_of_a_new_type_back(language: Language
     assert!(!old.log().contains("no handler"), "{}", old.log());
 }
 
-pub async fn two_handlers_for_one_type_and_group_get_a_warning(language: Language) {
+pub async fn two_handlers_for_one_type_and_group_are_refused(language: Language) {
     let scene = Scene::new(language).await;
-    let cases = [("service", "a", 1), ("service", "b", 0), ("other", "a", 0)];
-    let processes = cases.map(|(group, name, _)| scene.subscriber(json!({"second": {"group": group, "type": name}})));
-    scene.reported(6).await;
-    for (process, (.., warnings)) in processes.iter().zip(cases) {
-        let log = process.log();
-        assert_eq!(log.matches("two subscribers of the group `service` handle `a`").count(), warnings, "{log}");
-        assert_eq!(log.matches("a group of its own").count(), warnings, "{log}");
-    }
+    let start = |(group, name)| scene.subscriber(json!({"second": {"group": group, "type": name}}));
+    let healthy = [("service", "b"), ("other", "a")].map(start);
+    scene.reported(4).await;
+    assert!(healthy.iter().all(|process| !process.log().contains("two subscribers")));
+
+    let refused = start(("service", "a"));
+    wait_for("the refusal", async || refused.log().contains("a group of its own")).await;
+    assert!(refused.log().contains("two subscribers of the group `service` handle `a`"));
+    assert!(!refused.warnings().iter().any(|line| line.contains("two subscribers")), "{}", refused.log());
 }
 
 pub async fn a_batch_comes_again_after_a_stop_a_deferral_and_a_kill(language: Language) {

@@ -40,6 +40,7 @@ async function book(entries: Entries, tx: pg.PoolClient, context: Context): Prom
     report("start", id);
   }
   while (hasFault("hang")) await sleep(20);
+  while (hasFault("obey") && !context.stopping.aborted) await sleep(20);
   if (hasFault("commit")) await tx.query("COMMIT");
   if (hasFault("fail")) throw new Error("no rate");
   return number;

@@ -34,6 +34,7 @@ const settings: {
   enqueue_for_later?: string;
 } = JSON.parse(process.env.WORKER_SETTINGS ?? "");
 
+const FREE_ROWS = 4;
 const PAUSE_MS = 10;
 const PAUSE: Duration = `${PAUSE_MS}ms`;
 const script = z.object({ id: z.string(), runs: z.array(z.string()) });
@@ -82,7 +83,14 @@ function report(event: string, id: string, { attempt }: Context): void {
 async function withClient<T>(action: (client: pg.Client) => Promise<T>): Promise<T> {
   const client = new pg.Client(new Servers(settings.database).inOrder()[0]);
   await client.connect();
-  return action(client).finally(() => client.end());
+  try {
+    await client.query("BEGIN");
+    const result = await action(client);
+    await client.query("COMMIT");
+    return result;
+  } finally {
+    await client.end();
+  }
 }
 
 /** A `thread` ignores its signal. */
@@ -106,6 +114,15 @@ async function act(action: string, id: string, context: Context): Promise<unknow
     case "told":
       while (!context.stopping.aborted) await sleep(PAUSE_MS);
       return report("told", id, context);
+    case "rows":
+      for (let row = 0; row < Number(argument); row++) {
+        while (row >= FREE_ROWS && !existsSync(`${settings.folder}/gate`)) {
+          if (context.stopping.aborted) return;
+          await sleep(PAUSE_MS);
+        }
+        report(`row ${row}`, id, context);
+      }
+      return;
     case "block":
       return sleep(86_400_000);
     case "trace":

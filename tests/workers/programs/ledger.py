@@ -42,6 +42,8 @@ def book(ids: list[str], tx: Connection) -> int:
         report("start", id)
     while has_fault("hang"):
         time.sleep(0.02)
+    while has_fault("obey") and not current_job().should_stop:
+        time.sleep(0.02)
     if has_fault("commit"):
         tx.execute("COMMIT")
     if has_fault("fail"):

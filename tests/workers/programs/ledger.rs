@@ -83,6 +83,9 @@ async fn book(entries: Vec<Entry>, tx: &mut PgConnection, context: &Context) -> 
     while has_fault("hang") {
         tokio::time::sleep(PAUSE).await;
     }
+    while has_fault("obey") && !context.is_cancelled() {
+        tokio::time::sleep(PAUSE).await;
+    }
     if has_fault("commit") {
         sqlx::query("COMMIT").execute(tx).await?;
     }

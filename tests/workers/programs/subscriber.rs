@@ -99,7 +99,8 @@ pub async fn main() {
     }
     if let Some((group, name)) = SETTINGS["second"]["group"].as_str().zip(SETTINGS["second"]["type"].as_str()) {
         let second = Subscriber::new("analytics", group).on(name, |_: Value| async { Ok::<_, JobError>(()) });
-        tokio::spawn(second.worker().run_until(pool.clone(), std::future::pending::<()>()));
+        let running = second.worker().run_until(pool.clone(), std::future::pending::<()>());
+        tokio::spawn(async { running.await.unwrap() });
     }
     worker.run_until(pool, queen_jobs::stop_signal()).await.unwrap();
 }

@@ -15,6 +15,7 @@ from queen_jobs import Deferred, Fatal, Retry, Worker, current_job, job
 
 SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
 FOLDER = Path(SETTINGS["folder"])
+FREE_ROWS = 4
 PAUSE = 0.01
 RETRY = Retry(attempts=SETTINGS["attempts"], first_pause=PAUSE, max_pause=PAUSE)
 
@@ -55,6 +56,13 @@ async def act(action: str, id: str) -> None:
             while not current_job().should_stop:
                 await asyncio.sleep(PAUSE)
             report("told", id)
+        case ["rows", count]:
+            for row in range(int(count)):
+                while row >= FREE_ROWS and not (FOLDER / "gate").exists():
+                    if current_job().should_stop:
+                        return
+                    await asyncio.sleep(PAUSE)
+                report(f"row {row}", id)
         case ["block"] if current_job().job_type == "thread":
             time.sleep(86_400)
         case ["block"]:

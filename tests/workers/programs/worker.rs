@@ -17,6 +17,7 @@ use tokio_postgres::NoTls;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+const FREE_ROWS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize)]
@@ -107,12 +108,29 @@ impl Run {
                 self.context.cancelled().await;
                 self.report("told");
             }
+            ("rows", count) => {
+                for row in 0..count.parse().unwrap() {
+                    while row >= FREE_ROWS && !SETTINGS.folder.join("gate").exists() {
+                        if self.context.is_cancelled() {
+                            return Ok(());
+                        }
+                        sleep(PAUSE).await;
+                    }
+                    self.report(&format!("row {row}"));
+                }
+            }
             ("block", _) => tokio::task::spawn_blocking(|| std::thread::sleep(Duration::from_secs(86_400))).await?,
             ("trace", _) => {
                 let trace_id = opentelemetry::Context::current().span().span_context().trace_id();
                 self.report(&format!("trace:{trace_id}"));
             }
-            ("first_time", _) => self.report(if self.context.first_time(pool).await? { "first" } else { "repeated" }),
+            ("first_time", _) => {
+                let mut client = pool.get().await?;
+                let transaction = client.transaction().await?;
+                let is_first = self.context.first_time(&transaction).await?;
+                transaction.commit().await?;
+                self.report(if is_first { "first" } else { "repeated" });
+            }
             ("fail", _) => Err(std::io::Error::other("no rate for €"))?,
             ("leak", _) => Err(std::io::Error::other("postgres://u:hunter2secret@db/x"))?,
             ("sync", _) if SETTINGS.folder.join("gate").exists() => {}

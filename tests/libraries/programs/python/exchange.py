@@ -1,7 +1,8 @@
 """One version of the library leaves jobs, and another one runs them."""
 
+import psycopg
 from queen_jobs import Fatal, JobError, Worker, current_job, job
-from support import HOUR, column, db, run_all, running, until
+from support import HOUR, URL, column, db, run_all, running, until
 
 seen = []
 
@@ -9,7 +10,8 @@ seen = []
 @job("exchange")
 def task(kind, text=""):
     context = current_job()
-    is_first = context.first_time(db)
+    with psycopg.connect(URL) as connection:
+        is_first = context.first_time(connection)
     seen.append((kind, text, context.attempt, is_first, context.correlation_id, context.headers.get("tenant")))
     if kind == "dead" and is_first:
         raise Fatal("not now")
@@ -18,8 +20,8 @@ def task(kind, text=""):
 
 
 def enqueue_unique_jobs(text):
-    task.with_options(unique="u", key="customer").enqueue(db, "unique", text)
-    task.with_options(unique="s", key="customer", after=HOUR).enqueue(db, "replaced", text)
+    task.with_options(unique_per_job="u", key="customer").enqueue(db, "unique", text)
+    task.with_options(unique_per_job="s", key="customer", after=HOUR).enqueue(db, "replaced", text)
     task.with_options(transaction_id="t").enqueue(db, "repeated", text)
 
 

@@ -92,13 +92,13 @@ async def test_jobs_wait_expire_and_are_cancelled():
 
 async def test_the_same_job_is_stored_once():
     record, seen = recorder("unique")
-    for options in ({"unique": "u"}, {"unique": "u", "key": "k"}, {"transaction_id": "t"}):
+    for options in ({"unique_per_job": "u"}, {"unique_per_job": "u", "key": "k"}, {"transaction_id": "t"}):
         first, second = (record.with_options(**options).enqueue(db, n) for n in ("first", "second"))
         assert first == second
-    record.with_options(unique="s", after=HOUR).enqueue(db, "replaced")
-    record.with_options(unique="s", after=0).enqueue(db, "last")
+    record.with_options(unique_per_job="s", after=HOUR).enqueue(db, "replaced")
+    record.with_options(unique_per_job="s", after=0).enqueue(db, "last")
     await run_all(Worker(record), "unique")
-    record.with_options(unique="u").enqueue(db, "again")
+    record.with_options(unique_per_job="u").enqueue(db, "again")
     record.with_options(transaction_id="t").enqueue(db, "repeated")
     await run_all(Worker(record), "unique")
     assert sorted(seen) == ["again", "first", "first", "first", "last"]
@@ -115,7 +115,7 @@ async def test_a_unique_job_can_wait_while_another_runs(end, runs):
         if n == 1:
             unique.enqueue(db, 2)
 
-    unique = refresh.with_options(unique="u", unique_until=end)
+    unique = refresh.with_options(unique_per_job="u", unique_until=end)
     unique.enqueue(db, 1)
     await run_all(Worker(refresh), refresh.queue)
     assert seen == runs

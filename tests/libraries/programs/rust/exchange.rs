@@ -4,7 +4,10 @@ use crate::support::{Db, HOUR, Log, Task, task, until};
 use queen_jobs::{Context, JobError, Options, Pool, Priority, State, Worker};
 
 async fn handle(job: Task, State(log): State<Log>, State(pool): State<Pool>, context: Context) -> Result<(), JobError> {
-    let is_first = context.first_time(&pool).await?;
+    let mut client = pool.get().await?;
+    let tx = client.transaction().await?;
+    let is_first = context.first_time(&tx).await?;
+    tx.commit().await?;
     let tenant = context.headers().get("tenant").map(ToString::to_string).unwrap_or_default();
     log.add(format!(
         "{},{},{is_first},{},{tenant}",
@@ -25,8 +28,8 @@ fn worker(db: &Db, log: &Log) -> Worker {
 
 async fn enqueue_unique_jobs(db: &Db, text: &str) {
     let customer = Options::default().key("customer");
-    db.enqueue("tasks", &format!("unique {text}"), customer.clone().unique("u")).await;
-    db.enqueue("tasks", &format!("replaced {text}"), customer.unique("s").after(HOUR)).await;
+    db.enqueue("tasks", &format!("unique {text}"), customer.clone().unique_per_job("u")).await;
+    db.enqueue("tasks", &format!("replaced {text}"), customer.unique_per_job("s").after(HOUR)).await;
     db.enqueue("tasks", &format!("repeated {text}"), Options::default().transaction_id("t")).await;
 }
 

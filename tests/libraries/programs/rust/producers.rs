@@ -80,12 +80,12 @@ async fn jobs_wait_expire_and_are_cancelled(db: &Db) {
 }
 
 async fn the_same_job_is_stored_once(db: &Db) {
-    let (unique, repeated) = (Options::default().unique("u"), Options::default().transaction_id("t"));
+    let (unique, repeated) = (Options::default().unique_per_job("u"), Options::default().transaction_id("t"));
     for options in [unique.clone(), unique.clone().key("k"), repeated.clone()] {
         assert_eq!(db.enqueue("unique", "first", options.clone()).await, db.enqueue("unique", "second", options).await);
     }
-    db.enqueue("unique", "replaced", Options::default().unique("s").after(HOUR)).await;
-    db.enqueue("unique", "last", Options::default().unique("s").after(Duration::ZERO)).await;
+    db.enqueue("unique", "replaced", Options::default().unique_per_job("s").after(HOUR)).await;
+    db.enqueue("unique", "last", Options::default().unique_per_job("s").after(Duration::ZERO)).await;
     let log = Log::default();
     db.run_all(log.worker("unique"), "unique").await;
     db.enqueue("unique", "again", unique).await;
@@ -96,8 +96,10 @@ async fn the_same_job_is_stored_once(db: &Db) {
 }
 
 async fn a_unique_job_can_wait_while_another_runs(db: &Db) {
-    let until_started = Options::default().unique_until_started("u");
-    for (queue, options, runs) in [("settled", Options::default().unique("u"), 1), ("started", until_started, 2)] {
+    let until_started = Options::default().unique_per_job_until_started("u");
+    for (queue, options, runs) in
+        [("settled", Options::default().unique_per_job("u"), 1), ("started", until_started, 2)]
+    {
         db.enqueue(queue, "first", options.clone()).await;
         let (log, producer) = (Log::default(), db.clone());
         let worker = log.worker_with(queue, move |task, _, log| {

@@ -2,12 +2,15 @@
 
 import assert from "node:assert/strict";
 import { Fatal, JobError, job } from "queen-jobs";
-import { column, pool, runAll, until, withWorker } from "./support.js";
+import { column, inTransaction, pool, runAll, until, withWorker } from "./support.js";
 
 const seen: string[] = [];
 
 const task = job<{ kind: string; text?: string }>({ queue: "exchange", name: "task" }, async (payload, context) => {
-  const isFirst = await context.firstTime(pool);
+  let isFirst = false;
+  await inTransaction(async (client) => {
+    isFirst = await context.firstTime(client);
+  });
   const { attempt, correlationId, headers } = context;
   seen.push([payload.kind, payload.text, attempt, isFirst, correlationId, headers.tenant].join());
   if (payload.kind === "dead" && isFirst) throw new Fatal("not now");
@@ -15,8 +18,8 @@ const task = job<{ kind: string; text?: string }>({ queue: "exchange", name: "ta
 });
 
 async function enqueueUniqueJobs(text: string): Promise<void> {
-  await task.enqueue(pool, { kind: "unique", text }, { unique: "u", key: "customer" });
-  await task.enqueue(pool, { kind: "replaced", text }, { unique: "s", key: "customer", delay: "1h" });
+  await task.enqueue(pool, { kind: "unique", text }, { uniquePerJob: "u", key: "customer" });
+  await task.enqueue(pool, { kind: "replaced", text }, { uniquePerJob: "s", key: "customer", delay: "1h" });
   await task.enqueue(pool, { kind: "repeated", text }, { transactionId: "t" });
 }
 

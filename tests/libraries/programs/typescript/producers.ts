@@ -79,13 +79,13 @@ test("jobs wait, expire and are cancelled", async () => {
 test("the same job is stored once", async () => {
   const [record, seen] = recorder("unique");
   const enqueue = (n: string, options: EnqueueOptions) => record.enqueue(pool, { n }, options);
-  for (const options of [{ unique: "u" }, { unique: "u", key: "k" }, { transactionId: "t" }]) {
+  for (const options of [{ uniquePerJob: "u" }, { uniquePerJob: "u", key: "k" }, { transactionId: "t" }]) {
     assert.equal(await enqueue("first", options), await enqueue("second", options));
   }
-  await enqueue("replaced", { unique: "s", delay: "1h" });
-  await enqueue("last", { unique: "s", delay: "0s" });
+  await enqueue("replaced", { uniquePerJob: "s", delay: "1h" });
+  await enqueue("last", { uniquePerJob: "s", delay: "0s" });
   await runAll({ jobs: [record] }, "unique");
-  await enqueue("again", { unique: "u" });
+  await enqueue("again", { uniquePerJob: "u" });
   await enqueue("repeated", { transactionId: "t" });
   await runAll({ jobs: [record] }, "unique");
   assert.deepEqual(seen.sort(), ["again", "first", "first", "first", "last"]);
@@ -97,9 +97,9 @@ test("a unique job can wait while another runs", async () => {
   for (const uniqueUntil of ["settled", "started"] as const) {
     const refresh: Job<{ n: number }> = job({ queue: `until-${uniqueUntil}`, name: "refresh" }, async ({ n }) => {
       runs[uniqueUntil].push(n);
-      if (n === 1) await refresh.enqueue(pool, { n: 2 }, { unique: "u", uniqueUntil });
+      if (n === 1) await refresh.enqueue(pool, { n: 2 }, { uniquePerJob: "u", uniqueUntil });
     });
-    await refresh.enqueue(pool, { n: 1 }, { unique: "u", uniqueUntil });
+    await refresh.enqueue(pool, { n: 1 }, { uniquePerJob: "u", uniqueUntil });
     await runAll({ jobs: [refresh] }, refresh.queue);
   }
   assert.deepEqual(runs, { settled: [1], started: [1, 2] });

@@ -29,6 +29,16 @@ async def new_mail(id: str, ms: int, to: str | None = None) -> None:
     await perform(id, ms)
 
 
+@job("shop", name="refund")
+async def old_refund(id: str) -> None:
+    await perform(f"{id}: all", 0)
+
+
+@job("shop", name="refund")
+async def new_refund(id: str, cents: int | None = None) -> None:
+    await perform(f"{id}: {cents or 'all'}", 0)
+
+
 @job("shop")
 async def export(id: str, ms: int) -> None:
     await perform(id, ms)
@@ -47,5 +57,5 @@ if __name__ == "__main__":
         options["rates"] = {"shop": tuple(SETTINGS["rate"])}
     if "cron" in SETTINGS:
         tick.add_cron("tick", SETTINGS["cron"], SETTINGS["code"])
-    jobs = [old_mail] if SETTINGS["code"] == 1 else [new_mail, export]
+    jobs = [old_mail, old_refund] if SETTINGS["code"] == 1 else [new_mail, new_refund, export]
     Worker(*jobs, tick, **options).run(SETTINGS["database"])

@@ -38,6 +38,8 @@ macro_rules! job {
 
 job!("mail", OldMail { id: String, ms: u64, to: String });
 job!("mail", NewMail { id: String, ms: u64, to: Option<String> });
+job!("refund", OldRefund { id: String });
+job!("refund", NewRefund { id: String, cents: Option<u32> });
 job!("export", Export { id: String, ms: u64 });
 job!("tick", Tick { code: u32 });
 
@@ -55,9 +57,15 @@ async fn perform(id: String, ms: u64, context: Context) -> Result<(), JobError> 
 fn worker(settings: &Settings) -> Worker {
     let code = settings.code;
     let mut worker = match code {
-        1 => Worker::new().handle(|job: OldMail, context: Context| perform(job.id, job.ms, context)),
+        1 => Worker::new()
+            .handle(|job: OldMail, context: Context| perform(job.id, job.ms, context))
+            .handle(|job: OldRefund, context: Context| perform(format!("{}: all", job.id), 0, context)),
         _ => Worker::new()
             .handle(|job: NewMail, context: Context| perform(job.id, job.ms, context))
+            .handle(|job: NewRefund, context: Context| {
+                let amount = job.cents.map_or("all".to_owned(), |cents| cents.to_string());
+                perform(format!("{}: {amount}", job.id), 0, context)
+            })
             .handle(|job: Export, context: Context| perform(job.id, job.ms, context)),
     };
     if let Some(seconds) = settings.unknown_jobs_wait {

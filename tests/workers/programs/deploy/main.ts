@@ -35,13 +35,20 @@ const work = z.object({ id: z.string(), ms: z.number() });
 const to = code === 1 ? z.string() : z.string().nullish();
 
 const mail = job({ queue, name: "mail", rate, schema: work.extend({ to }) }, perform);
+const oldRefund = job({ queue, name: "refund", schema: z.object({ id: z.string() }) }, ({ id }, context) =>
+  perform({ id: `${id}: all` }, context),
+);
+const partial = z.object({ id: z.string(), cents: z.number().nullish() });
+const newRefund = job({ queue, name: "refund", schema: partial }, ({ id, cents }, context) =>
+  perform({ id: `${id}: ${cents ?? "all"}` }, context),
+);
 const exporting = job({ queue, name: "export", schema: work }, perform);
 const tick = job({ queue, name: "tick", schema: z.object({ code: z.number() }) }, (payload, context) =>
   perform({ id: `tick ${payload.code}` }, context),
 );
 
 await new Worker({
-  jobs: code === 1 ? [mail, tick] : [mail, tick, exporting],
+  jobs: code === 1 ? [mail, tick, oldRefund] : [mail, tick, newRefund, exporting],
   cron: cron === undefined ? [] : [tick.cron(cron, { code })],
   lease: settings.lease === null ? undefined : `${settings.lease}s`,
   grace: settings.grace === null ? undefined : `${settings.grace}s`,
