@@ -4,3 +4,4 @@ pub mod envelope;
 pub mod file_cipher;
 pub mod mask;
 pub mod redact;
+pub mod viewer;

@@ -8,8 +8,9 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 /// The possible numbers of digits in a card number.
-const CARD_DIGITS: RangeInclusive<usize> = 13..=19;
+pub const CARD_DIGITS: RangeInclusive<usize> = 13..=19;
 const USUAL_DIGITS: usize = 16;
+const AIRLINE_DIGITS: usize = 15;
 /// How far before a number the word `card` is looked for.
 const MAX_NAME_DISTANCE_BYTES: usize = 32;
 
@@ -34,7 +35,8 @@ pub fn has_card_number(groups: &[&str], before: &str) -> bool {
     CARD_DIGITS.into_iter().any(|length| digits.windows(length).any(has_luhn_checksum))
 }
 
-fn names_card(before: &str) -> bool {
+/// Returns whether the end of a text speaks of a card.
+pub fn names_card(before: &str) -> bool {
     let near = before[before.ceil_char_boundary(before.len().saturating_sub(MAX_NAME_DISTANCE_BYTES))..].to_lowercase();
     near.split(|c: char| !c.is_alphabetic())
         .any(|word| matches!(word, "pan" | "cc") || (word.contains("card") && !word.starts_with("discard")))
@@ -51,7 +53,8 @@ fn has_whole_card_number(text: &str) -> bool {
         }
         let mut later = parts[first + 1..].iter();
         while !digits.is_empty() && digits.len() <= *CARD_DIGITS.end() {
-            if is_card_number(&digits) {
+            // A Unix time with five decimals has the digits of an airline's card.
+            if is_card_number(&digits) && !(digits[0] == b'1' && text.contains('.')) {
                 return true;
             }
             let Some(part) = later.next() else { break };
@@ -64,14 +67,15 @@ fn has_whole_card_number(text: &str) -> bool {
 fn is_card_number(digits: &[u8]) -> bool {
     let has_issuer = match digits.first() {
         Some(b'2'..=b'6') => CARD_DIGITS.contains(&digits.len()),
-        // National schemes, such as RuPay and Troy.
-        Some(b'8' | b'9') => digits.len() == USUAL_DIGITS,
+        Some(b'1') => digits.len() == AIRLINE_DIGITS,
+        // Fuel cards, and national schemes such as RuPay and Troy.
+        Some(b'7'..=b'9') => digits.len() == USUAL_DIGITS,
         _ => false,
     };
     has_issuer && has_luhn_checksum(digits)
 }
 
-fn has_luhn_checksum(digits: &[u8]) -> bool {
+pub fn has_luhn_checksum(digits: &[u8]) -> bool {
     let doubled = |d: u32| if d > 4 { 2 * d - 9 } else { 2 * d };
     let values = digits.iter().rev().map(|digit| u32::from(digit - b'0'));
     values.enumerate().map(|(n, d)| if n % 2 == 1 { doubled(d) } else { d }).sum::<u32>().is_multiple_of(10)

@@ -2,6 +2,7 @@
 
 use super::ordinary::is_ordinary;
 use super::paths::is_word;
+use crate::secrets::viewer::names;
 
 /// Words that are kept after the name of an exception. Any other word in lower case could be a password.
 const EXPLANATIONS: [&str; 22] = [
@@ -34,6 +35,9 @@ pub fn is_no_credential(name: &str, value: &str, after: &str) -> bool {
     if ["basic", "digest", "negotiate"].iter().any(|scheme| scheme.eq_ignore_ascii_case(name.trim_end())) {
         return is_word(value.trim_end_matches('.'));
     }
+    if is_about_text_tokens(name, value) {
+        return true;
+    }
     let Some(name) = name.strip_suffix(": ") else { return false };
     // As in `password_reset: SMTPServerDisconnected: connection closed`.
     if value.strip_suffix(':').is_some_and(|class| has_several_capitals(class) || is_exception(class)) {
@@ -45,6 +49,13 @@ pub fn is_no_credential(name: &str, value: &str, after: &str) -> bool {
         || is_dotted_class(word)
         || (begins_sentence(value, after) && (!is_about_password(subject) || is_ordinary(value)))
         || EXPLANATIONS.iter().any(|known| known.eq_ignore_ascii_case(word))
+}
+
+/// Recognises the tokens of a language model, as in `max_tokens: 4096` and `tokenizer: cl100k`.
+fn is_about_text_tokens(name: &str, value: &str) -> bool {
+    let name = name.trim_end().trim_end_matches(" is").trim_end_matches(" was");
+    let number = value.trim_end_matches([')', ']', '}', '.', ':', '\\', '"', '\'']);
+    names::is_count(name, number) || (name.to_ascii_lowercase().contains("tokenizer") && !names::is_secret(name))
 }
 
 /// Returns whether a word is the name of an exception, such as `TimeoutError` or `java.io.IOException`.

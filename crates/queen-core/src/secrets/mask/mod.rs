@@ -3,8 +3,9 @@
 //! A text that only may be a secret is masked, too, because a stored password is worse than a masked id. But paths,
 //! URLs and plain words stay, because they are the evidence. Searching a text for credentials takes linear time.
 
-mod cards;
+pub(super) mod cards;
 mod evidence;
+pub(super) mod known_keys;
 mod ordinary;
 mod paths;
 mod pattern;
@@ -14,7 +15,7 @@ mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_text};
 use pattern::{Edited, Found, Pattern, Searched};
-pub use quoted_data::{parameters, refused_values};
+pub use quoted_data::{parameters, refused_values, stored_values};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 pub(crate) use traceback::end_of;
@@ -103,9 +104,7 @@ static PATTERNS: LazyLock<[Pattern; 18]> = LazyLock::new(|| {
             r"(\b(?:mysql|mariadb)[a-z-]*\b[^\r\n]*?[\s\x22']-p)(?:[\x22'][^\s\x22',\]][^\r\n\x22']*|[^\s\x22']+)",
         ),
         // Matches access keys of well-known services by their prefixes.
-        Pattern::new(
-            r"\b(?:(?:sk|pk|rk)[-_][A-Za-z0-9_-]{8,}|(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA)[A-Z0-9]{12,}|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_\w{16,}|xox[a-z]-[A-Za-z0-9-]{8,}|xapp-[A-Za-z0-9-]{8,}|AIza[A-Za-z0-9_-]{16,}|glpat-[A-Za-z0-9_-]{12,}|npm_[A-Za-z0-9]{16,}|hf_[A-Za-z0-9]{16,}|SG\.[A-Za-z0-9_.-]{16,}|ya29\.[A-Za-z0-9_-]{12,}|whsec_[A-Za-z0-9]{12,}|sq0[a-z]{3}-[A-Za-z0-9_-]{16,})",
-        ),
+        Pattern::new(known_keys::PATTERN),
     ]
 });
 

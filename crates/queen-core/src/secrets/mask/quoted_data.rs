@@ -1,15 +1,25 @@
 //! Masks the data that drivers, ORMs and decoders quote in their errors, which is often a part of the payload.
 //!
-//! In each pattern, the two groups stay, and the text between them is masked. A text may have been cut anywhere, so the
-//! second group also matches its end.
+//! In each pattern, the groups stay, and the text after the first one is masked. A text may have been cut anywhere, so
+//! a pattern also matches up to its end.
 
 use super::REDACTED;
 use super::pattern::{Edited, Found, Pattern};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-pub(super) static PARAMETERS: LazyLock<[Pattern; 4]> = LazyLock::new(|| {
+/// The row that PostgreSQL has refused. It has all columns, also those that were never in the payload. It ends with its
+/// line, or with the quotes in which a driver prints it.
+const ROW: &str = r#"(?s)([Ff]ailing row contains \()(?:.*?(\)\.\n)|.*(\)\.(?:\\?["']|\z))|.*)"#;
+/// The key that PostgreSQL or MySQL has found, or missed, in a table.
+const KEY: &str = r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)";
+const DUPLICATE_ENTRY: &str = r"(?s)(\bDuplicate entry \\?').*?(\\?' for key|\z)";
+
+static STORED_VALUES: LazyLock<[Pattern; 3]> = LazyLock::new(|| [ROW, KEY, DUPLICATE_ENTRY].map(Pattern::new));
+
+pub(super) static PARAMETERS: LazyLock<[Pattern; 5]> = LazyLock::new(|| {
     [
+        ROW,
         // SQLAlchemy
         r"(?m)(\[parameters: ).*?(\]?\r?$)",
         // Drizzle
@@ -22,10 +32,11 @@ pub(super) static PARAMETERS: LazyLock<[Pattern; 4]> = LazyLock::new(|| {
     .map(Pattern::new)
 });
 
-pub(super) static VALUES: LazyLock<[Pattern; 9]> = LazyLock::new(|| {
+pub(super) static VALUES: LazyLock<[Pattern; 10]> = LazyLock::new(|| {
     [
         // PostgreSQL, which does not escape the line breaks in a value.
-        r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)",
+        KEY,
+        DUPLICATE_ENTRY,
         r"(?s)(Failing row contains \().*?(\)\.\n|\z)",
         r#"(?s)((?:invalid input (?:syntax|value) for|malformed \w+ literal|field value out of range)[^:\n]*: \\?").*?("\n|"?\z)"#,
         r#"(\bvalue \\?").*(" is out of range)"#,
@@ -42,7 +53,7 @@ pub(super) static VALUES: LazyLock<[Pattern; 9]> = LazyLock::new(|| {
     .map(Pattern::new)
 });
 
-/// Masks the parameters of SQL statements.
+/// Masks the parameters of SQL statements, and the rows that they were refused for.
 pub fn parameters(text: &str) -> Cow<'_, str> {
     between(text, &*PARAMETERS)
 }
@@ -53,11 +64,17 @@ pub fn refused_values(text: &str) -> Cow<'_, str> {
     between(text, &*VALUES)
 }
 
+/// Masks the rows and keys that an error quotes from a table, for a reader who may only push. An error of 0.8.0 or
+/// earlier can have a row.
+pub fn stored_values(text: &str) -> Cow<'_, str> {
+    between(text, &*STORED_VALUES)
+}
+
 fn between<'t>(text: &'t str, patterns: &[Pattern]) -> Cow<'t, str> {
     let mut masked = Edited::new(text);
     for pattern in patterns {
         if masked
-            .replace(pattern, |Found { groups, .. }| Some(format!("{}{REDACTED}{}", groups[1], groups[2])))
+            .replace(pattern, |Found { groups, .. }| Some(format!("{}{REDACTED}{}", groups[1], groups[2..].concat())))
             .is_none()
         {
             return Cow::Borrowed(REDACTED);
@@ -76,6 +93,10 @@ mod tests {
         for (before, data, after) in [
             ("[SQL: INSERT INTO t VALUES (%(a)s)]\n[parameters: ", "{'a': ['Ada]']}", "]\n(Background on this error)"),
             ("[parameters: ", "('Ada', 'cut he", ""),
+            ("DETAIL:  Failing row contains (", "1, Ada (x).,\nb, null", ").\n[SQL: INSERT]"),
+            ("DETAIL:  Failing row contains (", "1, Ada (x)., null", ")."),
+            ("detail: Some(\"Failing row contains (", "1, Ada", ").\"), hint: None"),
+            ("Failing row contains (", "1, Ada (x)., cut he", ""),
             ("Error: Failed query: select $1\nparams: ", "Ada\nLovelace,7", "\n    at run (/srv/a.js:3:14)"),
             (
                 "Invalid `prisma.a.create()` invocation:\n\n{\n",
@@ -96,7 +117,7 @@ mod tests {
     fn refused_values_are_masked_only_on_request() {
         for (before, data, after) in [
             ("DETAIL:  Key (lower(name), n)=(", "ada (x)\nb, 7", ") already exists."),
-            ("DETAIL:  Failing row contains (", "1, Ada (x)., null", ").\n[SQL: INSERT]"),
+            ("Duplicate entry '", "ada's", "' for key 'email'"),
             ("invalid input syntax for type integer: \"", "Ada \"L\" x", "\""),
             ("value \"", "123456789012", "\" is out of range for type integer"),
             ("invalid type: string ", r#""Ada \"L\"""#, ", expected i64"),
