@@ -138,11 +138,11 @@ COMMENT ON COLUMN queen.dead_letter.is_encrypted IS 'Whether the payload is retu
 COMMENT ON COLUMN queen.dead_letter.failure_class IS 'transient, permanent, poison, malformed, expired, policy or unknown. From the consumer, the reason or the queue option deadLetterRules, in this order.';
 COMMENT ON COLUMN queen.dead_letter.error_code IS 'A stable code for the failure, from the same source as the class. Empty if there is none.';
 COMMENT ON COLUMN queen.dead_letter.fingerprint IS 'Hash of the code and the error text without numbers, ids and quoted text. Equal failures have equal fingerprints.';
-COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key.';
+COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key, and if secrets are masked.';
 COMMENT ON COLUMN queen.dead_letter.attempts IS 'How often the message was delivered to the consumer group.';
 COMMENT ON COLUMN queen.dead_letter.retry_policy IS 'The retries of the job, if its worker has reported them, and otherwise the queue''s options at the time of the failure. Pauses are milliseconds, at most 2147483647.';
 COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C Trace Context), or NULL.';
-COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
+COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. masked: stored as pushed, but you are a viewer, and see "[REDACTED]" in place of its secrets. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
 COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
 COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list_v2 as after to get the next page.';

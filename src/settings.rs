@@ -35,6 +35,7 @@ static BACKGROUND_WORKER: Switch = Switch::new(true);
 static AUTOMATIC_MAINTENANCE: Switch = Switch::new(true);
 static FIRE_TIMERS: Switch = Switch::new(true);
 static LOCK_EACH_SCHEDULE: Switch = Switch::new(false);
+static MASK_SECRETS: Switch = Switch::new(false);
 const DEFAULT_HORIZON_DAYS: i32 = 90;
 static TIMER_HORIZON_DAYS: Number = Number::new(DEFAULT_HORIZON_DAYS);
 static EARLY_LOCK_RELEASE: Switch = Switch::new(true);
@@ -94,6 +95,13 @@ pub fn declare() {
         c"queen.lock_each_schedule",
         c"Lets transactions change different schedules at the same time.",
         c"Those that change several schedules must then do so in the same order, like rows.",
+        ChangeableBy::AnyUser,
+    );
+    switch(
+        &MASK_SECRETS,
+        c"queen.mask_secrets",
+        c"Masks secrets in payloads, headers, results and notes as for a viewer, whatever the role.",
+        c"For servers that read for many people. Viewers see them masked even if this is off.",
         ChangeableBy::AnyUser,
     );
     number(
@@ -276,6 +284,10 @@ pub fn automatic_maintenance() -> bool {
 /// Returns whether queen adds scheduled messages to their queues when they become due.
 pub fn fire_timers() -> bool {
     FIRE_TIMERS.get()
+}
+
+pub fn mask_secrets() -> bool {
+    MASK_SECRETS.get()
 }
 
 pub fn lock_each_schedule() -> bool {

@@ -23,8 +23,8 @@ use queen_core::types::{DeadLetterId, PartitionId, Timestamp};
 fn return_rows(call: &Call, records: &Listed, redaction: Redaction, mut payloads: Payloads) -> Result<Datum> {
     let mut reader = PayloadReader::new(redaction);
     let mut rows = call.rows();
-    records.each(|record| {
-        let payload = reader.read(&record)?;
+    records.each(|mut record| {
+        let (record, payload) = reader.show(&mut record)?;
         let headers = record.headers.as_deref().and_then(|h| std::str::from_utf8(h).ok());
         let columns = payloads.columns(&payload.text);
         rows.put(&record.row(columns, headers, payload.is_encrypted, &record.page_cursor()));

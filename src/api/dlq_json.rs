@@ -44,8 +44,9 @@ pub fn dlq_list_json(
     let mut reader = PayloadReader::new(redaction(page.redacted));
     let mut out = String::from("{\"records\":[");
     let (mut written, mut last) = (0, None);
-    records.each(|record| {
-        let json = as_json(&record, &reader.read(&record)?, max_chars);
+    records.each(|mut record| {
+        let (record, payload) = reader.show(&mut record)?;
+        let json = as_json(record, &payload, max_chars);
         if written > 0 {
             if out.len() + json.len() > PAGE_BYTES {
                 return Ok(false);
@@ -73,9 +74,9 @@ arguments! {
 
 pub fn dlq_record_json(call: &Call, (args, preview): (DlqRecordJsonArguments, PreviewArguments)) -> Result<Datum> {
     let max_chars = preview.max_chars()?;
-    let Some(record) = dead_letter::find(settings::tenant()?, args.dlq_id) else { return Ok(call.null()) };
-    let payload = PayloadReader::new(redaction(args.redacted)).read(&record)?;
-    Ok(call.value(Value::Text(&as_json(&record, &payload, max_chars))))
+    let Some(mut record) = dead_letter::find(settings::tenant()?, args.dlq_id) else { return Ok(call.null()) };
+    let (record, payload) = PayloadReader::new(redaction(args.redacted)).show(&mut record)?;
+    Ok(call.value(Value::Text(&as_json(record, &payload, max_chars))))
 }
 
 /// Writes a dead letter as JSON. Copies the payload byte for byte instead of using jsonb, because jsonb cannot

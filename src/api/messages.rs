@@ -5,6 +5,7 @@ use crate::api::payloads::{PayloadArguments, Payloads};
 use crate::broker::inspect::browse::{self, MessageFilter, StoredMessage};
 use crate::broker::inspect::message_redaction::{Redacted, redacted};
 use crate::broker::inspect::status::MessageStatus;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
@@ -51,10 +52,11 @@ impl Content<'_> {
     }
 }
 
-/// Decrypts messages, and optionally redacts them and truncates long payloads.
+/// Decrypts messages, masks their secrets for viewers, and optionally redacts them and truncates long payloads.
 pub(super) struct ContentReader {
     opener: Opener,
     redact: bool,
+    masking: Masking,
     max_chars: usize,
 }
 
@@ -65,7 +67,12 @@ impl ContentReader {
             None => usize::MAX,
             chars => arguments::not_negative(chars, "payload_chars", 0)? as usize,
         };
-        Ok(ContentReader { opener: Opener::new(), redact: redacted.unwrap_or(false), max_chars })
+        Ok(ContentReader {
+            opener: Opener::new(),
+            redact: redacted.unwrap_or(false),
+            masking: Masking::for_caller(),
+            max_chars,
+        })
     }
 
     pub fn read<'a>(&self, message: &'a StoredMessage<'_>) -> Content<'a> {
@@ -98,6 +105,11 @@ impl ContentReader {
                 is_redacted: false,
             },
         };
+        if !content.is_encrypted && self.masking.apply(&mut content.payload) {
+            content.payload_bytes = content.payload.len();
+            content.is_redacted = true;
+        }
+        content.is_redacted |= content.headers.as_mut().is_some_and(|headers| self.masking.apply(headers));
         if content.payload.len() > self.max_chars
             && let Some((end, _)) = content.payload.char_indices().nth(self.max_chars)
         {

@@ -2,6 +2,7 @@
 
 use crate::broker::inspect::browse;
 use crate::broker::inspect::event_types::TypeFinder;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::arguments;
@@ -36,6 +37,7 @@ arguments! {
 pub fn event_types_at(call: &Call, args: TypesArguments) -> Result<Datum> {
     let (tables, opener) = (Tables::default(), Opener::new());
     let addresses: Vec<_> = args.offsets.iter().map(|&offset| (args.partition_id, offset)).collect();
+    let masking = Masking::for_caller();
     let mut finder = None;
     let mut rows = call.rows();
     browse::at(&tables, settings::tenant()?, &addresses, |message| {
@@ -43,6 +45,8 @@ pub fn event_types_at(call: &Call, args: TypesArguments) -> Result<Datum> {
         let (payload, is_encrypted) = opener.open_for_list(message.frame.payload, message.frame.encrypted);
         let payload = if is_encrypted { "" } else { &payload };
         let headers = message.frame.headers.and_then(|raw| str::from_utf8(raw).ok());
+        let (masked_payload, masked_headers) = (masking.masked(payload), headers.and_then(|text| masking.masked(text)));
+        let (payload, headers) = (masked_payload.as_deref().unwrap_or(payload), masked_headers.as_deref().or(headers));
         let name = match args.redacted {
             Some(true) => finder.find_redacted(message.queue, payload, headers),
             _ => finder.find(payload, headers),

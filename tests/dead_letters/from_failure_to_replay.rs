@@ -270,13 +270,16 @@ const SECRETS: [&str; 6] = [
 
 #[queen_tests::on_both_engines]
 async fn secrets_appear_in_no_dead_letter_log_or_alert() {
+    for protection in ["redact", "encrypt"] {
+        assert_no_secret_appears(protection).await;
+    }
+}
+
+async fn assert_no_secret_appears(protection: &str) {
     let session = new_database().await;
-    configure(
-        &session,
-        "orders",
-        r#"{"deadLetterPayload": "redact", "redactionAllow": ["$.order"], "deadLetterTo": ".dead", "autoPauseCount": 1}"#,
-    )
-    .await;
+    session.run(&format!("SET queen.encryption_keys = 'k:{}'", "01".repeat(32))).await;
+    let options = value!({"deadLetterPayload": protection, "redactionAllow": ["$.order"], "deadLetterTo": ".dead", "autoPauseCount": 1});
+    configure(&session, "orders", &options.to_string()).await;
     let payload =
         value!({"order": 1, "key": SECRETS[0], "nested": [{"card": SECRETS[3]}, SECRETS[1]], "pw": SECRETS[4]});
     let headers = value!({"authorization": format!("Bearer {}", SECRETS[2]), "cookie": SECRETS[5], "note": format!("card {}", SECRETS[3])});
@@ -308,9 +311,11 @@ async fn secrets_appear_in_no_dead_letter_log_or_alert() {
         places.push((table.clone(), query_text(&session, &format!("SELECT t::text FROM queen.{table} t")).await));
     }
     assert!(places.iter().any(|(table, text)| table == "dead_letter_record" && text.contains("5b52454441435445445d")));
+    // An operator may decrypt what is encrypted, so that is read as the console does.
+    let redacted = format!("redacted => {}", protection == "encrypt");
     for (place, sql) in [
-        ("forwarded", "SELECT m::text FROM queen.messages('orders.dead') m"),
-        ("list", "SELECT queen.dlq_list_json()"),
+        ("forwarded", &*format!("SELECT m::text FROM queen.messages('orders.dead', {redacted}) m")),
+        ("list", &format!("SELECT queen.dlq_list_json({redacted})")),
         ("plan", r#"SELECT queen.dlq_plan('r', 'c', filter => '{"queue": "orders"}', dry_run => true)"#),
         ("figures that alerts are made of", "SELECT s::text FROM queen.dlq_stats() s"),
         ("pause", "SELECT g::text FROM queen.consumer_groups g WHERE paused_at IS NOT NULL"),

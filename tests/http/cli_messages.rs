@@ -126,7 +126,9 @@ async fn indented_events_of_several_kinds_are_stored_whole_under_their_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn push_warns_once_of_the_lines_of_tail_and_of_redacted_values() {
-    let db = DeadLetterDatabase::create(2, json!({"deadLetterPayload": "redact"})).await;
+    let db = DeadLetterDatabase::create(0, json!({})).await;
+    db.run("postgres", &["push", "q"], r#"{"error": "the card \"[REDACTED]\" is refused"}"#.repeat(2).as_bytes())
+        .expect(0);
     let lines = db.run("postgres", &["tail", "q"], b"").out;
     let payloads = db.run("postgres", &["tail", "q", "--payloads"], b"").out;
     let similar = r#"{"id": 1, "createdAt": 2, "payload": ["partition", "offset", "headers"]}"#.repeat(2);

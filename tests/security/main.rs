@@ -11,6 +11,7 @@ mod search_path;
 mod services;
 mod surface;
 mod tenant;
+mod viewers;
 
 use queen_tests::{Client, shared_cluster};
 use tokio_postgres::SimpleQueryMessage;

@@ -50,6 +50,7 @@ impl Export {
         ];
         let mut export = dead_letter_export::Export::new(filter.map(Clone::clone), partition.clone(), self.redacted);
         let mut output = std::io::stdout();
+        let mut masked = 0;
         while !export.has_ended() {
             let page = match db.call_for_text(dead_letter_export::Export::STATEMENT, &export.params()).await {
                 Ok(page) => page.unwrap_or_default(),
@@ -60,6 +61,7 @@ impl Export {
                 Err(failure) => return Err(Failure::failed(export.incomplete(failure.text()))),
             };
             let lines = export.advance(page);
+            masked += lines.lines().filter(|line| is_masked(line)).count();
             let lines = if output.is_terminal() { visible(&lines) } else { lines };
             let written = output.write_all(lines.as_bytes()).and_then(|()| output.flush());
             written.map_err(|error| Failure::failed(format!("the export is incomplete: cannot write: {error}")))?;
@@ -68,6 +70,15 @@ impl Export {
             check_names(db, queue, consumer_group).await?;
         }
         eprintln!("queen: dead letters exported: {}", export.records);
+        if masked > 0 {
+            Failure::failed(format!("dead letters whose secrets are masked, because the login is a viewer: {masked}"))
+                .warn();
+        }
         Ok(())
     }
+}
+
+/// The record's own field comes after its payload and headers, which may have fields of this name.
+fn is_masked(line: &str) -> bool {
+    line.rsplit_once(r#","redaction":"#).is_some_and(|(_, rest)| rest.starts_with(r#""masked""#))
 }

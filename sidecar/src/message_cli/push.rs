@@ -16,6 +16,9 @@ use std::path::PathBuf;
 /// The default of `queen.max_payload_bytes`.
 const MAX_VALUE_BYTES: usize = 64 << 20;
 const STATEMENT_BYTES: usize = 1 << 20;
+const MASKED_VALUE: &str = "\"[REDACTED]\"";
+const MASKED_ADVICE: &str = "replay the original with queen dlq replay, or read it with a login that has queen_operator; \
+                             to push this very text, write it as \"\\u005bREDACTED]\"";
 const ARRAY_ADVICE: &str = "an array becomes one message; for one of each element, use: jq -c '.[]'";
 
 /// Options of `queen push`.
@@ -62,6 +65,7 @@ impl Push {
         let mut total = 0;
         let mut is_one_array = false;
         while let Some(value) = values.read()? {
+            refuse_masked(&value)?;
             warnings.review(&value);
             batch.add(value.line, &self.item(&value, &mut warnings)?);
             total += 1;
@@ -119,6 +123,17 @@ impl Push {
         }
         Ok(found.or_else(|| self.key.clone()))
     }
+}
+
+/// A masked copy would reach the consumers as if it were the message.
+fn refuse_masked(value: &JsonValue) -> Result<(), Failure> {
+    if value.text.match_indices(MASKED_VALUE).all(|(at, _)| value.text[..at].ends_with('\\')) {
+        return Ok(());
+    }
+    Err(bad_line(
+        value.line,
+        format!("a value is {MASKED_VALUE}, so this is a masked copy of a message\nhint: {MASKED_ADVICE}"),
+    ))
 }
 
 fn no_member(value: &JsonValue, path: &str, advice: &str) -> Failure {

@@ -6,7 +6,6 @@ use queen_core::input::text::is_invisible;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::collections::HashSet;
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -32,7 +31,13 @@ struct Message {
     has_replay_header: bool,
 }
 
-const HIDDEN: &str = "some payloads are redacted or encrypted, and not what was pushed";
+impl Message {
+    fn is_replay(&self) -> bool {
+        self.has_replay_header && has_replay_prefix(&self.transaction_id)
+    }
+}
+
+const HIDDEN: &str = "messages that are masked, redacted or encrypted, and not what was pushed";
 const REPLAYED: &str = "some payloads are replays of dead letters, so an event can appear twice; \
                         without --payloads, replays show the header x-replay-hops";
 
@@ -47,7 +52,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(250);
 Examples:
   queen tail shop --follow
   queen tail shop --key 7 -n 100 --payloads > order-7.jsonl
-The oldest message comes first. Payloads are redacted as the queue's dead letters are.")]
+The oldest message comes first. Payloads are redacted as the queue's dead letters are, and a viewer sees secrets masked.")]
 pub struct Tail {
     /// Name of the queue
     queue: String,
@@ -72,7 +77,7 @@ impl Tail {
     pub async fn run(self) -> Outcome {
         let db = Session::open("queen tail", self.database_url.as_deref(), false).await?;
         let mut after = None::<String>;
-        let mut printed_warnings = HashSet::new();
+        let mut has_warned_of_replays = false;
         loop {
             let (limit, began) = (if after.is_some() { MAX_MESSAGES } else { self.lines }, Instant::now());
             let (partitions, offsets, skipped, next): (Vec<Uuid>, Vec<i64>, usize, String) =
@@ -80,20 +85,24 @@ impl Tail {
             // A look costs more with many partitions, and must not keep a core busy.
             let pause = MIN_PAUSE.max(4 * began.elapsed());
             let mut missed = offsets.len() + after.replace(next).map_or(0, |_| skipped);
+            let mut hidden = 0;
             for (partitions, offsets) in partitions.rchunks(MESSAGES_PER_READ).zip(offsets.rchunks(MESSAGES_PER_READ)) {
                 let messages: Vec<Message> =
                     parse(db.call_for_text(READ, &[&partitions.to_vec(), &offsets.to_vec()]).await?)?;
                 missed = missed.saturating_sub(messages.len());
-                for warning in messages.iter().flat_map(|message| self.warnings(message)) {
-                    if printed_warnings.insert(warning) {
-                        Failure::failed(warning).warn();
-                    }
+                hidden += messages.iter().filter(|message| message.is_hidden).count();
+                if self.payloads && !has_warned_of_replays && messages.iter().any(Message::is_replay) {
+                    Failure::failed(REPLAYED).warn();
+                    has_warned_of_replays = true;
                 }
                 let lines: String = messages.iter().map(|message| self.line(message)).collect();
                 match std::io::stdout().write_all(lines.as_bytes()) {
                     Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
                     written => written.map_err(|error| Failure::failed(format!("cannot print: {error}")))?,
                 }
+            }
+            if hidden > 0 {
+                Failure::failed(format!("{HIDDEN}: {hidden}")).warn();
             }
             if missed > 0 {
                 Failure::failed(format!("messages left out, because they came too fast or were deleted: {missed}"))
@@ -104,11 +113,6 @@ impl Tail {
             }
             tokio::time::sleep(pause).await;
         }
-    }
-
-    fn warnings(&self, message: &Message) -> impl Iterator<Item = &'static str> {
-        let is_replay = message.has_replay_header && has_replay_prefix(&message.transaction_id);
-        [message.is_hidden.then_some(HIDDEN), (is_replay && self.payloads).then_some(REPLAYED)].into_iter().flatten()
     }
 
     fn line(&self, Message { about, payload, .. }: &Message) -> String {

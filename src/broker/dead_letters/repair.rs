@@ -6,6 +6,7 @@ use crate::broker::dead_letters::plan::no_such_plan;
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::broker::groups::gaps;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::process::{clock, report};
@@ -248,6 +249,9 @@ pub fn compare(plan_id: PlanId, redaction: Redaction) -> Result<Option<Compariso
         dlq_event::note("payload_revealed", Some(record.id), Some(&record.queue), &detail);
     }
     let original = reader.read(&record)?;
+    let masked = repaired.as_deref().and_then(|text| Masking::for_caller().masked(text));
+    let is_redacted = is_redacted || original.is_masked || masked.is_some();
+    let repaired = masked.or(repaired);
     let original = (!original.is_encrypted).then(|| original.text.into_owned());
     Ok(Some(Comparison { dlq_id: Some(record.id), original, repaired, is_redacted }))
 }

@@ -7,6 +7,7 @@ use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::produce::{pending, pending_timers};
 use crate::broker::rights;
+use crate::broker::rights::viewer::{self, Masking};
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
 use crate::error::Result;
@@ -22,9 +23,9 @@ use queen_core::headers;
 use queen_core::id;
 use queen_core::jobs::lifecycle::{self, Asker, Evidence, Report, Source, Stage, Subject};
 use queen_core::jobs::outcome::{Outcome, SHOW_PAYLOAD};
-use queen_core::secrets::mask::CAUSED_BY;
+use queen_core::secrets::mask::{self, CAUSED_BY};
 use queen_core::types::{MessageId, TenantId};
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reports the message to which a job's id leads. Without a group, the default one counts if the queue has it.
@@ -82,7 +83,8 @@ impl<'a> Database<'a> {
         Job::new(self.tenant, &message.queue, message.message_id, message.group.as_deref())
     }
 
-    /// Refuses a service that may not read all of the job's way, and hides what any queue on it hides in payloads.
+    /// Refuses a service that may not read all of the job's way, and hides what any queue on it hides in payloads,
+    /// and what the caller's role may not see.
     fn for_caller(&self, is_redacted: bool, mut report: Report) -> Result<Report> {
         let visited = self.visited.borrow();
         for (queue, group) in visited.iter() {
@@ -94,6 +96,17 @@ impl<'a> Database<'a> {
                 if let Some(redacted) = message_redaction::redacted(&queue, text, None) {
                     *text = redacted.payload;
                 }
+            }
+        }
+        let masking = LazyCell::new(|| Masking::for_results(visited.iter().map(|(queue, _)| queue.as_str())));
+        for json in [&mut report.result, &mut report.progress, &mut report.payload].into_iter().flatten() {
+            if let Some(masked) = masking.masked(json) {
+                *json = masked;
+            }
+        }
+        for text in [&mut report.error, &mut report.traceback].into_iter().flatten() {
+            if !viewer::may_read_all_errors() {
+                *text = mask::stored_values(text).into_owned();
             }
         }
         Ok(report)

@@ -6,6 +6,7 @@ mod hint;
 pub mod manage;
 pub mod operate;
 mod overlap;
+pub mod viewer;
 
 use crate::error::Result;
 use crate::pg::calls::roles::{self, Role};

@@ -39,6 +39,12 @@ impl Role {
         Role(unsafe { pg_sys::GetUserId() }.to_u32())
     }
 
+    /// Returns what `current_user` is outside of all `SECURITY DEFINER` functions. It follows `SET ROLE`.
+    pub fn outside_definers() -> Role {
+        // SAFETY: `GetOuterUserId` only reads a variable of this backend.
+        Role(unsafe { pg_sys::GetOuterUserId() }.to_u32())
+    }
+
     pub fn of_session() -> Role {
         // SAFETY: `GetSessionUserId` only reads a variable of this backend.
         Role(unsafe { pg_sys::GetSessionUserId() }.to_u32())

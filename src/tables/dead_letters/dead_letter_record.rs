@@ -76,6 +76,8 @@ pub const REDACTED: &str = "redacted";
 /// Marks a dead letter whose whole payload is stored encrypted, and whose headers, error and reason are stored without
 /// sensitive data (column `redaction`).
 pub const ENCRYPTED: &str = "encrypted";
+/// Stands in place of [`NOT_REDACTED`] if a viewer reads the dead letter with masked secrets. It is never stored.
+pub const MASKED: &str = "masked";
 /// The status of a new dead letter, until its replay is approved or done, or until an operator discards it.
 pub const PENDING: &str = "pending";
 

@@ -6,6 +6,7 @@ use super::idle;
 use super::message_redaction::redacted;
 use super::received::{self, Span};
 use crate::broker::position::{Consumer, busy_partitions};
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::process::{clock, interrupts, report};
@@ -40,6 +41,7 @@ pub struct Search<'a> {
     /// The error that names the missing permission, if the caller may not see scheduled jobs.
     pub timer_refusal: Option<Error>,
     is_redacted: bool,
+    masking: Masking,
     /// Whether the caller needs the content of messages even if the filter does not.
     is_list: bool,
     opener: Opener,
@@ -81,6 +83,7 @@ impl<'a> Search<'a> {
             has_met_encryption: Cell::new(false),
             timer_refusal: None,
             is_redacted,
+            masking: Masking::for_caller(),
             is_list: false,
             opener: Opener::new(),
         })
@@ -296,6 +299,8 @@ impl<'a> Search<'a> {
             self.has_met_encryption.set(true);
         }
         let hidden = queue.filter(|_| self.is_redacted).and_then(|queue| redacted(queue, &plain, None));
-        Ok((!is_unreadable).then(|| hidden.map_or(plain, |hidden| hidden.payload.into())))
+        let mut visible = hidden.map_or(plain, |hidden| hidden.payload.into());
+        self.masking.apply(&mut visible);
+        Ok((!is_unreadable).then_some(visible))
     }
 }
