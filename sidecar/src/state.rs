@@ -60,7 +60,7 @@ impl App {
             response_memory: database.response_memory.clone(),
             auth: Auth::new(&config.auth)?,
             names: Names::default(),
-            maintenance_mode: MaintenanceMode::new(&config.buffer_dir, database.clone()),
+            maintenance_mode: MaintenanceMode::new(&config, database.clone()),
             push_grants: PushGrants::default(),
             samples: Samples::new(database.clone()),
             recent_results: RecentResults::default(),

@@ -55,9 +55,10 @@ CREATE TABLE queen.trace (
     transaction_hash bigint NOT NULL,      -- hashtextextended(); a transaction id may be longer than an index entry
     consumer_group   text COLLATE "C" NOT NULL,
     event_type       text COLLATE "C" NOT NULL,
-    data             text NOT NULL,        -- JSON, byte for byte
+    data             text NOT NULL,        -- JSON, byte for byte; encrypted if is_encrypted
     names            text[] COLLATE "C" NOT NULL,
-    created_at       timestamptz NOT NULL
+    created_at       timestamptz NOT NULL,
+    is_encrypted     boolean NOT NULL DEFAULT false
 ) USING heap;
 CREATE INDEX trace_address_idx ON queen.trace (partition_id, transaction_hash, id);
 ALTER TABLE queen.trace SET (vacuum_truncate = off);

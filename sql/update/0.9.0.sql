@@ -8,3 +8,4 @@ END IF;
 
 ALTER TABLE queen.delivery ADD comes_alone boolean;
 ALTER TABLE queen.replay_plan ADD if_overtaken text;
+ALTER TABLE queen.trace ADD is_encrypted boolean NOT NULL DEFAULT false;

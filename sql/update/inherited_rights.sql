@@ -13,7 +13,7 @@ LOOP
         is_substitute constant boolean := item.heir IN ('queen.push_items', 'queen.pop_each', 'queen.keep_schedule', 'queen.keep_rate',
             'queen.dlq_list_v2', 'queen.dlq_failures_v2', 'queen.dlq_export_v2', 'queen.depths_with_keys')
             -- Those of 0.9.0 have existed before, with rights of their own.
-            AND item.since <> '0.9.0';
+            AND item.since <> '0.9.0' OR item.heir = 'queen.dlq_move_json';
     BEGIN
         CONTINUE WHEN NOT is_new AND NOT was_missed;
         -- The heir does not exist yet. Of its two kinds of rights, the one that fits it is granted later.

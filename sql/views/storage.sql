@@ -21,6 +21,9 @@ SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f
 SELECT 'results', k.tenant, k.queue, convert_to(k.value, 'UTF8'), k.is_encrypted
   FROM queen.kept_outcome k WHERE k.value IS NOT NULL
  UNION ALL
+SELECT 'trace events', t.tenant, t.queue, convert_to(t.data, 'UTF8'), t.is_encrypted
+  FROM queen.trace t
+ UNION ALL
 SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
   FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
 COMMENT ON VIEW queen.encryptable_value IS 'Part of needed_keys and verify: every stored value that can be encrypted.';

@@ -1,5 +1,6 @@
 //! SQL functions that give functions written in SQL, and the sidecar, the rules of the library.
 
+use crate::api::arguments::tenant_unless_all;
 use crate::broker::produce::cron;
 use crate::broker::storage::encryption;
 use crate::error::Result;
@@ -7,6 +8,7 @@ use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use crate::settings;
+use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::QueueOptions;
@@ -23,6 +25,21 @@ pub fn key_problems(call: &Call, _: NoArguments) -> Result<Datum> {
     };
     if let Some(problem) = problem {
         rows.put(&[Value::Text("invalid_keys"), Value::Text(&problem)]);
+    }
+    rows.done()
+}
+
+arguments! {
+    pub struct EncryptedQueuesArguments {
+        all_tenants: Option<bool>,
+    }
+}
+
+pub fn encrypted_queues(call: &Call, args: EncryptedQueuesArguments) -> Result<Datum> {
+    let queues = queue::encrypted(tenant_unless_all(args.all_tenants)?);
+    let mut rows = call.rows();
+    for (tenant, name) in queues {
+        rows.put(&[tenant.into(), Value::Text(&name)]);
     }
     rows.done()
 }

@@ -1,5 +1,6 @@
 //! SQL functions that push a dead letter to a queue again, unchanged (move) or with a corrected payload (repair).
 
+use crate::broker::dead_letters::encrypted_replay::{EncryptedReplay, IfPlain};
 use crate::broker::dead_letters::moves;
 use crate::broker::dead_letters::order::{self, Scope};
 use crate::broker::dead_letters::repair::{check_payload, repair};
@@ -32,7 +33,7 @@ impl<'a> DestinationArguments<'a> {
     /// Returns the destination for a dead letter. Drops the outer spaces of a name, unless a queue or partition has them.
     fn check(&self, dlq_id: DeadLetterId) -> Result<Destination<'a>> {
         let queue = self.to_queue.map(meant_queue).transpose()?;
-        let mut to = Destination { queue, partition: self.to_partition.map(str::trim), group_queues: None };
+        let mut to = Destination { queue, partition: self.to_partition.map(str::trim), ..Destination::ORIGINAL };
         to.check()?;
         let (tables, tenant) = (Tables::default(), settings::tenant()?);
         if let Some(name) = self.to_partition.filter(|name| name.trim() != *name)
@@ -64,18 +65,40 @@ pub fn replay_destination(call: &Call, args: ReplayDestinationArguments<'_>) -> 
 }
 
 arguments! {
+    pub struct CheckDestinationArguments<'a> {
+        from_queue: &'a str,
+        to_queue: &'a str,
+        is_encrypted: bool,
+    }
+}
+
+pub fn check_destination(_: &Call, args: CheckDestinationArguments<'_>) -> Result<Datum> {
+    let tables = Tables::default();
+    let replay = EncryptedReplay::of(&tables, settings::tenant()?, args.from_queue, args.to_queue, args.is_encrypted)?;
+    replay.map(|replay| replay.check(&tables)).transpose()?;
+    Ok(Datum::null())
+}
+
+arguments! {
     pub struct DlqMoveArguments {
         dlq_id: DeadLetterId,
     }
 }
 
 pub fn dlq_move_v1(call: &Call, (args, to): (DlqMoveArguments, DestinationArguments<'_>)) -> Result<Datum> {
+    Ok(call.value(Value::Jsonb(&move_one(args.dlq_id, &to, IfPlain::Refuse)?)))
+}
+
+pub fn dlq_move_json(call: &Call, (args, to): (DlqMoveArguments, DestinationArguments<'_>)) -> Result<Datum> {
+    Ok(call.value(Value::Text(&move_one(args.dlq_id, &to, IfPlain::Decrypt)?)))
+}
+
+fn move_one(dlq_id: DeadLetterId, to: &DestinationArguments<'_>, if_plain: IfPlain) -> Result<String> {
     // Another queue could show a payload that its own protects.
     if caller::service().is_some() && to.to_queue.or(to.to_partition).is_some() {
         return Err(operate::needs_role("choose the destination of a replay", "queen_operator"));
     }
-    let answer = moves::move_one(settings::tenant()?, args.dlq_id, to.check(args.dlq_id)?)?;
-    Ok(call.value(Value::Jsonb(&answer.to_string())))
+    Ok(moves::move_one(settings::tenant()?, dlq_id, Destination { if_plain, ..to.check(dlq_id)? })?.to_string())
 }
 
 arguments! {
@@ -110,7 +133,7 @@ arguments! {
 }
 
 pub fn dlq_overtaken(call: &Call, (args, to): (OvertakenArguments, DestinationArguments<'_>)) -> Result<Datum> {
-    let to = Destination { queue: to.to_queue, partition: to.to_partition, group_queues: None };
+    let to = Destination { queue: to.to_queue, partition: to.to_partition, ..Destination::ORIGINAL };
     let scope = if args.in_all_partitions { Scope::All } else { Scope::Keys };
     let checked = order::check(settings::tenant()?, dead_letter_place::of(&args.ids), to, scope)?;
     let mut rows = call.rows();

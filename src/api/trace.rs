@@ -4,6 +4,7 @@ use crate::api::arguments;
 use crate::broker::produce::message::new_id;
 use crate::broker::produce::push::check_size;
 use crate::broker::rights;
+use crate::broker::storage::encryption::{self, Opener};
 use crate::broker::storage::partitions::partition_of;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, arguments, null_argument};
@@ -40,6 +41,8 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
         return Err(error(ErrorKind::PartitionNotFound, "there is no partition with this partition_id"));
     };
     rights::require_for_partition(&queue.name, Some(group))?;
+    let ring = encryption::sealer(&queue.name, &queue.options)?;
+    let sealed = ring.map(|ring| ring.encrypt(data.as_bytes())).transpose()?;
     let created_at = clock::now();
     let trace = Trace {
         id: new_id(created_at),
@@ -49,7 +52,8 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
         transaction_id: transaction_id.to_owned(),
         group: group.to_owned(),
         event_type: event_type.to_owned(),
-        data: data.to_owned(),
+        is_encrypted: sealed.is_some(),
+        data: sealed.unwrap_or_else(|| data.to_owned()),
         names: trace_names,
         created_at,
     };
@@ -72,8 +76,10 @@ fn distinct_names(names: Vec<Option<&str>>) -> Result<Vec<String>> {
 }
 
 fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
-    let mut rows = call.rows();
+    let (mut rows, opener) = (call.rows(), Opener::new());
     for t in traces {
+        let data =
+            if t.is_encrypted { opener.open_for_list(t.data.as_bytes(), true).0 } else { t.data.as_str().into() };
         rows.put(&[
             t.id.into(),
             Value::Text(&t.queue),
@@ -82,7 +88,7 @@ fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
             Value::Text(&t.transaction_id),
             Value::Text(&t.group),
             Value::Text(&t.event_type),
-            Value::Text(&t.data),
+            Value::Text(&data),
             Value::texts(&t.names),
             Value::Time(t.created_at),
         ]);

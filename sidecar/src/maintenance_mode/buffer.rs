@@ -176,6 +176,28 @@ impl Buffer {
         files.filter_map(|file| Some(file.metadata().ok()?.len())).collect()
     }
 
+    /// Returns a file that [`Self::replace_beside`] has written.
+    pub fn read_beside(&self, name: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.folder.join(name)).ok()
+    }
+
+    /// Atomically replaces a file in the push buffer's folder. If that fails, the outdated file is removed.
+    pub fn replace_beside(&self, name: &str, content: &[u8]) -> Result<(), Error> {
+        // The folder may belong to another sidecar.
+        if !self.is_healthy() {
+            return Err(IoError::other("the push buffer is not open").into());
+        }
+        let (path, new) = (self.folder.join(name), self.folder.join(format!("{name}.new")));
+        let replace = || {
+            let mut file = File::options().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
+            file.write_all(content)?;
+            file.sync_all()?;
+            std::fs::rename(&new, &path)?;
+            File::open(&self.folder)?.sync_all()
+        };
+        Ok(replace().inspect_err(|_| _ = std::fs::remove_file(&path))?)
+    }
+
     /// Runs the blocking closure `work` on a separate thread, so that async tasks can continue.
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Buffer>,

@@ -8,6 +8,7 @@
 
 mod batch;
 mod buffer;
+pub mod encrypted_queues;
 mod hold;
 mod push_grants;
 mod resend;
@@ -15,13 +16,15 @@ mod resend;
 pub use buffer::{BufferedPush, Error};
 pub use push_grants::PushGrants;
 
+use crate::config::Config;
 use crate::database::Database;
 use batch::Batch;
 use buffer::Buffer;
+use encrypted_queues::EncryptedQueues;
 use hold::{Hold, MAX_HOLD};
 use parking_lot::Mutex;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -46,6 +49,7 @@ impl Switch {
 }
 
 pub struct MaintenanceMode {
+    pub encrypted_queues: Arc<EncryptedQueues>,
     folder: PathBuf,
     buffer: Arc<Buffer>,
     pending: watch::Receiver<u64>,
@@ -75,7 +79,8 @@ impl MaintenanceMode {
     /// Restores the maintenance modes that were on when the sidecar last stopped. Starts sending buffered pushes to
     /// PostgreSQL. If the file for buffering pushes is unusable, pushes and pops still work, but an administrator
     /// cannot pause them for maintenance.
-    pub fn new(folder: &Path, database: Database) -> MaintenanceMode {
+    pub fn new(config: &Config, database: Database) -> MaintenanceMode {
+        let folder = &config.buffer_dir;
         let buffer = Arc::new(Buffer::new(folder.to_owned()));
         let opened = buffer.open();
         let is_on = |switch: Switch| opened.is_ok() && folder.join(switch.file()).exists();
@@ -95,6 +100,8 @@ impl MaintenanceMode {
         }
         let (writer, unwritten) = mpsc::unbounded_channel();
         let (pushes, pops) = (watch::Sender::new(pushes), watch::Sender::new(pops));
+        let encrypted_queues = Arc::new(EncryptedQueues::new(database.clone(), buffer.clone(), config.tenancy_header));
+        tokio::spawn(encrypted_queues.clone().keep_fresh(pushes.subscribe()));
         let store = move |batch: Batch| batch.store(database.clone());
         tokio::spawn(write(buffer.clone(), unwritten));
         let hold = Hold::default();
@@ -102,6 +109,7 @@ impl MaintenanceMode {
         tokio::spawn(resend::run(buffer.clone(), pushes.subscribe(), hold, store));
         let pending = buffer.pending();
         MaintenanceMode {
+            encrypted_queues,
             folder: folder.to_owned(),
             buffer,
             pending,

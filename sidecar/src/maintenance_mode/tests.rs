@@ -4,6 +4,7 @@ use super::*;
 use crate::config::Config;
 use crate::http::tenant::Tenant;
 use clap::Parser;
+use std::path::Path;
 use tempfile::tempdir;
 
 #[derive(Parser)]
@@ -14,7 +15,8 @@ struct Settings {
 
 fn maintenance(folder: &Path) -> MaintenanceMode {
     let settings = Settings::parse_from(["queen", "--database-url", "postgresql://nobody@127.0.0.1:1/none"]);
-    MaintenanceMode::new(folder, Database::new(&settings.config).unwrap())
+    let config = Config { buffer_dir: folder.to_owned(), ..settings.config };
+    MaintenanceMode::new(&config, Database::new(&config).unwrap())
 }
 
 /// Simulates one run of the sidecar: runs `work` in a new Tokio runtime, then stops all background tasks.

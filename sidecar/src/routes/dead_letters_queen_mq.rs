@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 const LIST: Statement = sql_file!("dlq.sql");
 const PURGE: Statement = "SELECT queen.dlq_purge($1, $2)::text";
-const MOVE: Statement = "SELECT queen.dlq_move_v1($1, $2, $3)::text";
+const MOVE: Statement = "SELECT queen.dlq_move_json($1, $2, $3)";
 
 pub async fn list(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(100);

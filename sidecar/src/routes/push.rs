@@ -107,6 +107,7 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
 /// that the database stores it only once, even if the sidecar sends it twice.
 async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     app.push_grants.check(&app.database, &caller.scope(), &items).await?;
+    app.maintenance_mode.encrypted_queues.check(caller.tenant, &items).await?;
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
         item.transaction_id.get_or_insert_with(|| Cow::Owned(id.clone()));

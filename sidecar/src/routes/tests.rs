@@ -25,7 +25,12 @@ struct Server {
 
 impl Server {
     fn new() -> Server {
+        Server::in_folder(|_| {})
+    }
+
+    fn in_folder(prepare: impl FnOnce(&std::path::Path)) -> Server {
         let folder = std::env::temp_dir().join(format!("queen-routes-{}", uuid::Uuid::new_v4()));
+        prepare(&folder);
         let settings = Settings::parse_from([
             "queen",
             "--database-url",
@@ -61,7 +66,11 @@ const SWITCH: &str = "/api/v1/system/maintenance";
 
 #[tokio::test]
 async fn pushes_are_buffered_during_push_maintenance() {
-    let server = Server::new();
+    let server = Server::in_folder(|folder| {
+        std::fs::create_dir(folder).unwrap();
+        std::fs::write(folder.join(crate::maintenance_mode::encrypted_queues::FILE), r#"{"defaultTenant":[]}"#)
+            .unwrap();
+    });
     let (status, body) = server.json("POST", SWITCH, r#"{"enabled":true}"#).await;
     assert_eq!((status, &body["maintenanceMode"], &body["bufferHealthy"]), (200, &json!(true), &json!(true)));
     let items = r#"{"items":[{"queue":"q","payload":1},{"queue":"q","payload":2,"transactionId":"t"},{"queue":"q","payload":3,"transactionId":"t"}]}"#;

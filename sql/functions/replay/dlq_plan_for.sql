@@ -106,6 +106,8 @@ BEGIN
     chosen := coalesce(chosen, '{}');
 
     plan.to_queue := queen.replay_destination(dlq_plan_for.to_queue);
+    PERFORM queen.check_destination(r.queue, plan.to_queue, bool_or(r.is_encrypted))
+       FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c WHERE plan.to_queue IS NOT NULL GROUP BY r.queue;
     checked := CASE WHEN plan.if_overtaken = 'replay' OR plan.if_overtaken = 'refuse' AND dry_run
                     THEN least(cardinality(chosen), 10000) ELSE cardinality(chosen) END;
     SELECT array_agg(o.id), jsonb_build_object(

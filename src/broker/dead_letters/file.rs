@@ -1,15 +1,15 @@
 //! Creates the dead letter of a failed message, in the transaction that moves the consumer group past that message.
 //! [`queen_core::delivery::ack::settle`] and `claim/undeliverable.rs` decide when a message becomes a dead letter.
 //!
-//! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`,
-//! and a payload is redacted if no key is configured to encrypt it. It does fail while keys that it needs are invalid.
+//! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`.
+//! It does fail while keys that it needs are missing or invalid.
 
 use crate::broker::groups::pause;
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::broker::produce::message::{Push, new_id};
 use crate::broker::produce::pending;
-use crate::broker::storage::encryption::{Opener, required_keys};
+use crate::broker::storage::encryption::{Opener, note_missing_key, required_keys};
 use crate::broker::storage::{original, segment_cache};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -173,7 +173,7 @@ fn file_with_traceback(
     let compiled = compiled(&queue.options);
     let nothing = AllowedPaths::default();
     let allow = compiled.as_ref().map_or(&nothing, |c| &c.1);
-    let evidence = Kept::of(&frame, queue.options.dead_letter_payload, allow)?;
+    let evidence = Kept::of(&frame, queue, allow)?;
     let report = FailureReport { reason: None, class: failure.class, code: failure.code.clone() };
     let (class, code) = classify(&report, &failure.reason, &failure.text, compiled.as_ref().map(|c| &c.0));
     // Mask secrets in error texts even if the payload is stored unchanged, because exceptions often contain connection
@@ -295,7 +295,7 @@ struct Kept<'a> {
 }
 
 impl<'a> Kept<'a> {
-    fn of(frame: &Frame<'a>, mode: DeadLetterPayload, allow: &AllowedPaths) -> Result<Kept<'a>> {
+    fn of(frame: &Frame<'a>, queue: &Queue, allow: &AllowedPaths) -> Result<Kept<'a>> {
         let stored = || Cow::Borrowed(std::str::from_utf8(frame.payload).unwrap_or_default());
         let plain = if frame.encrypted {
             let (plain, still_sealed) = Opener::new().open(frame.payload, true)?;
@@ -303,30 +303,31 @@ impl<'a> Kept<'a> {
         } else {
             Some(stored())
         };
-        let redacted = || Cow::Owned(redact(plain.as_deref().unwrap_or_default(), allow));
-        let (kept, sealed, redaction) = match mode {
+        let text = plain.as_deref().unwrap_or_default();
+        let (kept, sealed, redaction) = match queue.options.dead_letter_payload {
             DeadLetterPayload::Keep => (stored(), frame.encrypted, NOT_REDACTED),
-            DeadLetterPayload::Redact => (redacted(), false, REDACTED),
+            DeadLetterPayload::Redact => (Cow::Owned(redact(text, allow)), false, REDACTED),
             DeadLetterPayload::Encrypt if frame.encrypted => (stored(), true, ENCRYPTED),
-            DeadLetterPayload::Encrypt => match seal(plain.as_deref().unwrap_or_default())? {
-                Some(sealed) => (Cow::Owned(sealed), true, ENCRYPTED),
-                None => {
-                    // Without an encryption key, redact the payload, because the queue's options forbid plain text in
-                    // dead letters.
-                    report::warning!(
-                        "the payload of a dead letter was redacted, because no key is configured to encrypt it"
-                    );
-                    (redacted(), false, REDACTED)
-                }
-            },
+            DeadLetterPayload::Encrypt => (Cow::Owned(seal(queue, text)?), true, ENCRYPTED),
         };
         let raw_headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok());
         Ok(Kept { plain, raw_headers, kept, sealed, redaction, secret: frame.encrypted })
     }
 }
 
-fn seal(plain: &str) -> Result<Option<String>> {
-    Ok(required_keys()?.encrypt(plain.as_bytes()).ok())
+/// Without a key, the message stays in its queue. Plain text is forbidden, and a redacted payload could be lost for good.
+fn seal(queue: &Queue, plain: &str) -> Result<String> {
+    let ring = required_keys()?;
+    if ring.is_empty() {
+        note_missing_key(queue.qid);
+        let name = names::cut(&queue.name, 64);
+        let message = format!("queue \"{name}\" encrypts its dead letters, and no key is configured");
+        return Err(error(ErrorKind::InvalidKey, message).with_hint(
+            "Set queen.encryption_key_file or queen.encryption_keys, or change the queue's option deadLetterPayload. \
+             No message is lost.",
+        ));
+    }
+    Ok(ring.encrypt(plain.as_bytes())?)
 }
 
 impl Kept<'_> {
@@ -413,9 +414,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the queue
-/// `source` encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and
-/// `redactionAllow`. If `source` has the preset of Queen MQ, it gets the one that HTTP would give it.
+/// Creates a dead letter queue for the queue `source`, whose encryption it inherits if the argument `secret` is true. If
+/// `source` has the preset of Queen MQ, it gets the one that HTTP would give it.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
@@ -426,14 +426,12 @@ fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> R
         Preset::QueenMq => http_preset::read(),
     };
     let mut options = QueueOptions {
-        encryption_enabled: secret,
         namespace: String::new(),
         task: String::new(),
         ..preset.options_of_pushed_queue(name, &http_preset::base_options(Interface::Sql)?)
     };
-    if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {
-        options.dead_letter_payload = DeadLetterPayload::Encrypt;
-        options.redaction_allow = source.options.redaction_allow.clone();
+    if secret {
+        options.inherit_encryption(Some(&source.options));
     }
     queue::create(tables, source.tenant, name, options, Setup::new(preset))
 }

@@ -4,6 +4,7 @@ mod batch;
 pub mod cancel;
 pub mod delete;
 mod difference;
+pub mod encrypted_replay;
 pub mod file;
 pub mod moves;
 pub mod order;

@@ -13,6 +13,7 @@
 //!   (`crates/queen-core/src/replay/replay_plan/mod.rs`). The people who plan and approve a replay are identified by the
 //!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
+use crate::broker::dead_letters::encrypted_replay::{EncryptedReplay, IfPlain};
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
 use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::broker::groups::deadlines;
@@ -50,16 +51,18 @@ pub struct Destination<'a> {
     pub partition: Option<&'a str>,
     /// The [queues](Plan::group_queues) that a plan has chosen, or `None` if the option `replayTo` decides.
     pub group_queues: Option<&'a [String]>,
+    pub if_plain: IfPlain,
 }
 
 impl<'a> Destination<'a> {
-    pub const ORIGINAL: Self = Self { queue: None, partition: None, group_queues: None };
+    pub const ORIGINAL: Self = Self { queue: None, partition: None, group_queues: None, if_plain: IfPlain::Refuse };
 
     pub fn of(plan: &'a Plan) -> Self {
         Self {
             queue: plan.to_queue.as_deref(),
             partition: plan.to_partition.as_deref(),
             group_queues: Some(&plan.group_queues),
+            if_plain: IfPlain::Refuse,
         }
     }
 
@@ -267,7 +270,7 @@ fn keep_failure(tables: &Tables, record: &Record, replayed: &Replayed) {
     }
 }
 
-/// The part of [`replay`] that changes nothing.
+/// The part of [`replay`] that changes nothing, except that it creates the destination of an encrypted payload.
 pub fn prepare<'r>(
     tables: &Tables,
     record: &'r Record,
@@ -344,6 +347,11 @@ pub fn prepare<'r>(
     // A missing destination is created like its source, so Queen MQ's clients find their defaults there.
     let source = if to.queue.is_some() { queue::find(tables, record.tenant, &record.queue)? } else { None };
     let is_of_queen_mq = source.is_some_and(|source| source.setup.preset == Preset::QueenMq);
+    let interface = if is_of_queen_mq { Interface::QueenMq } else { Interface::Sql };
+    if let Some(encrypted) = EncryptedReplay::of(tables, record.tenant, &record.queue, queue_name, record.is_encrypted)?
+    {
+        encrypted.prepare_destination(tables, interface, to.if_plain)?;
+    }
     let push = Push {
         tenant: record.tenant,
         queue: Cow::Owned(replayed.queue.clone()),
@@ -355,7 +363,7 @@ pub fn prepare<'r>(
         headers: Some(Cow::Owned(headers)),
         producer: record.producer.clone().map(Cow::Owned),
         by_broker: true,
-        interface: if is_of_queen_mq { Interface::QueenMq } else { Interface::Sql },
+        interface,
         id: None,
     };
     Ok(Some(Prepared { replayed, push: Some(push), listed, record }))

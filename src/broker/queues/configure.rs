@@ -3,6 +3,7 @@
 use crate::broker::groups::blocking;
 use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
+use crate::broker::storage::encryption::required_keys;
 use queen_core::types::TenantId;
 
 use crate::error::{ErrorKind, Result, error};
@@ -15,7 +16,7 @@ use crate::tables::groups::subscription;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::Setup;
-use queen_core::options::{Interface, Mode, Parallel, QueueOptions};
+use queen_core::options::{DeadLetterPayload, Interface, Mode, Parallel, QueueOptions};
 
 /// Changes options of a queue, given as a JSON object, and creates the queue if it does not exist. Returns all options
 /// of the queue. The default options depend on `interface` (SQL or the HTTP API).
@@ -36,6 +37,7 @@ pub fn configure(
     let defaults = queue::default_options(tables, tenant, name, interface, setup.preset)?;
     let Some(queue) = found else {
         let mut options = defaults.merge_with_defaults(changes, mode, &defaults)?;
+        require_key_for_dead_letters(&defaults, &options)?;
         let setup = setup.after_configure(changes, mode, &defaults, &options);
         setup.leave_room_for_retries(&mut options);
         setup.leave_room_for_deduplication(&mut options);
@@ -46,6 +48,7 @@ pub fn configure(
         setup.forget_short_retention(&defaults);
     }
     let mut options = queue.options.merge_with_defaults(changes, mode, &setup.without_choices(&defaults))?;
+    require_key_for_dead_letters(&queue.options, &options)?;
     // Otherwise one administrator could turn the option off, discard, and turn it on again.
     if queue.options.require_discard_approval
         && !options.require_discard_approval
@@ -80,6 +83,17 @@ pub fn configure(
     change(tables, &queue, &options, &setup);
     group_options::name_exempt_groups(tables, &queue, changes);
     Ok(options)
+}
+
+/// Without a key, the mistake would only show when the first message fails.
+fn require_key_for_dead_letters(before: &QueueOptions, after: &QueueOptions) -> Result<()> {
+    let encrypts = |options: &QueueOptions| options.dead_letter_payload == DeadLetterPayload::Encrypt;
+    if encrypts(after) && !encrypts(before) && required_keys()?.is_empty() {
+        let message = "option deadLetterPayload cannot be encrypt, because no key is configured";
+        return Err(error(ErrorKind::EncryptionUnavailable, message)
+            .with_hint("Set queen.encryption_key_file or queen.encryption_keys first."));
+    }
+    Ok(())
 }
 
 /// Gives the groups of workers the options that they would have if these had started after the change.

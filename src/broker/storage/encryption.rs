@@ -18,9 +18,11 @@ use std::time::UNIX_EPOCH;
 /// `EncryptionUnavailable` if the queue is encrypted and no key is configured, so that an encrypted queue never stores
 /// plain text.
 pub fn sealer(queue: &str, options: &QueueOptions) -> Result<Option<Rc<KeyRing>>> {
-    if !options.encryption_enabled {
-        return Ok(None);
-    }
+    options.encryption_enabled.then(|| required_sealer(queue)).transpose()
+}
+
+/// Like [`sealer`], for a queue that is encrypted.
+pub fn required_sealer(queue: &str) -> Result<Rc<KeyRing>> {
     let ring = settings::key_ring()?;
     if ring.is_empty() {
         return Err(error(
@@ -31,7 +33,7 @@ pub fn sealer(queue: &str, options: &QueueOptions) -> Result<Option<Rc<KeyRing>>
             "Set queen.encryption_keys or queen.encryption_key_file, or turn off the queue's option encryptionEnabled.",
         ));
     }
-    Ok(Some(ring))
+    Ok(ring)
 }
 
 /// Decrypts payloads when messages are delivered or listed.

@@ -16,6 +16,8 @@ pub struct Trace {
     pub data: String,
     pub names: Vec<String>,
     pub created_at: Timestamp,
+    /// Whether `data` is encrypted.
+    pub is_encrypted: bool,
 }
 
 /// A name that consumers have given to their notes on messages (traces), with statistics about these notes.
@@ -30,14 +32,14 @@ pub struct Name {
 
 /// The columns of a trace, in the order of the fields of [`Trace`].
 const COLUMNS: &str = "t.id, t.queue, t.partition, t.partition_id, t.transaction_id, t.consumer_group, t.event_type, \
-    t.data, t.names, t.created_at";
+    t.data, t.names, t.created_at, t.is_encrypted";
 
 /// Stores a trace (a consumer's note on a message), and indexes it under each name that the consumer has given it.
 pub fn insert(tenant: TenantId, t: &Trace) {
     let statement = "WITH noted AS (
              INSERT INTO queen.trace (id, tenant, queue, partition, partition_id, transaction_id, transaction_hash,
-                                      consumer_group, event_type, data, names, created_at)
-             VALUES ($1, $2, $3, $4, $5, $6, pg_catalog.hashtextextended($6, 0), $7, $8, $9, $10, $11)
+                                      consumer_group, event_type, data, names, created_at, is_encrypted)
+             VALUES ($1, $2, $3, $4, $5, $6, pg_catalog.hashtextextended($6, 0), $7, $8, $9, $10, $11, $12)
              RETURNING *)
          INSERT INTO queen.trace_name (tenant, name, created_at, trace_id, partition_id, transaction_hash)
          SELECT n.tenant, u.name, n.created_at, n.id, n.partition_id, n.transaction_hash
@@ -54,6 +56,7 @@ pub fn insert(tenant: TenantId, t: &Trace) {
         t.data.as_str().into(),
         t.names.clone().into(),
         spi::time(t.created_at),
+        t.is_encrypted.into(),
     ];
     spi::execute("storing a trace", statement, &args);
 }
@@ -70,6 +73,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Trace> {
         data: row[8].value()?.unwrap_or_default(),
         names: row[9].value()?.unwrap_or_default(),
         created_at: read_time(&row[10])?.unwrap_or_default(),
+        is_encrypted: row[11].value()?.unwrap_or_default(),
     })
 }
 

@@ -194,6 +194,17 @@ fn in_progress(tables: &Tables, tenant: TenantId, name: &str) -> Option<InProgre
 /// Releases the advisory lock on the queue's name right after creating the queue, so that creating thousands of queues
 /// does not fill PostgreSQL's lock table.
 pub fn find_or_create(tables: &Tables, tenant: TenantId, name: &str, interface: Interface) -> Result<Queue> {
+    find_or_create_with(tables, tenant, name, interface, |_| {})
+}
+
+/// Like [`find_or_create`], and lets `adjust` change the options of a new queue.
+pub fn find_or_create_with(
+    tables: &Tables,
+    tenant: TenantId,
+    name: &str,
+    interface: Interface,
+    adjust: impl FnOnce(&mut QueueOptions),
+) -> Result<Queue> {
     if let Some(queue) = find(tables, tenant, name)? {
         return Ok(queue);
     }
@@ -202,7 +213,8 @@ pub fn find_or_create(tables: &Tables, tenant: TenantId, name: &str, interface: 
         Some(queue) => queue,
         None => {
             let preset = http_preset::of_new_queue(interface);
-            let options = preset.options_of_pushed_queue(name, &http_preset::base_options(interface)?);
+            let mut options = preset.options_of_pushed_queue(name, &http_preset::base_options(interface)?);
+            adjust(&mut options);
             create(tables, tenant, name, apart_from_sources(tables, tenant, name, options), Setup::new(preset))?
         }
     };
@@ -229,6 +241,16 @@ fn apart_from_sources(tables: &Tables, tenant: TenantId, name: &str, mut options
         (options.namespace, options.task) = Default::default();
     }
     options
+}
+
+/// Returns the encrypted queues of a tenant, or with `None` of all tenants.
+pub fn encrypted(tenant: Option<TenantId>) -> Vec<(TenantId, String)> {
+    // The pattern spares the other queues the parsing.
+    let statement = "SELECT tenant, name FROM queen.queue WHERE ($1 IS NULL OR tenant = $1) \
+        AND CASE WHEN options ~ '\"encryptionEnabled\": *true' THEN options::json ->> 'encryptionEnabled' = 'true' END";
+    spi::select("listing encrypted queues", statement, &[tenant.map(spi::uuid).into()], |row| {
+        Ok((spi::read_id(&row[1])?.unwrap_or_default(), row[2].value()?.unwrap_or_default()))
+    })
 }
 
 /// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.

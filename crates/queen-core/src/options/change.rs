@@ -39,7 +39,7 @@ impl QueueOptions {
 
     /// Returns a copy of these options, changed according to a JSON object. The value null sets the default. The option
     /// `parallel` changes only if the object contains it, even with [`Mode::Replace`], because clients of the Queen MQ
-    /// API do not know this option.
+    /// API do not know this option. The protection of payloads ends only if the object asks for that.
     ///
     /// # Errors
     /// Returns [`OptionsError`] if the text is not an object, or if an option is unknown or invalid.
@@ -48,7 +48,9 @@ impl QueueOptions {
             Mode::Merge => self.clone(),
             Mode::Replace => Self { parallel: self.parallel, ..defaults.clone() },
         };
-        apply(&mut options, defaults, json)?;
+        let changes = parse(json)?;
+        apply(&mut options, defaults, &changes)?;
+        options.keep_protection(self, &changes);
         Ok(options)
     }
 
@@ -75,16 +77,23 @@ impl QueueOptions {
     }
 }
 
+fn parse(json: &str) -> Result<Map<String, Value>, OptionsError> {
+    let not_an_object = |problem: String| OptionsError::NotAnObject { problem };
+    match serde_json::from_str::<Value>(json) {
+        Ok(Value::Object(changes)) => Ok(changes),
+        Ok(_) => Err(not_an_object("it is another JSON value".to_owned())),
+        Err(error) => Err(not_an_object(error.to_string())),
+    }
+}
+
 /// Changes the options as the JSON object says. Returns an error for the first invalid option. If the changes set a
 /// retention period but not `retentionEnabled`, also enables retention.
-fn apply(options: &mut QueueOptions, defaults: &QueueOptions, json: &str) -> Result<(), OptionsError> {
-    let not_an_object = |problem: String| OptionsError::NotAnObject { problem };
-    let changes = match serde_json::from_str::<Value>(json) {
-        Ok(Value::Object(changes)) => changes,
-        Ok(_) => return Err(not_an_object("it is another JSON value".to_owned())),
-        Err(error) => return Err(not_an_object(error.to_string())),
-    };
-    for (name, value) in &changes {
+fn apply(
+    options: &mut QueueOptions,
+    defaults: &QueueOptions,
+    changes: &Map<String, Value>,
+) -> Result<(), OptionsError> {
+    for (name, value) in changes {
         options.set(name, value, defaults)?;
     }
     let has_period = |name: &str, seconds: i32| changes.contains_key(name) && seconds > 0;

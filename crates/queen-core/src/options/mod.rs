@@ -10,6 +10,7 @@ mod describe;
 mod error;
 mod group;
 pub mod option_numbers;
+pub(crate) mod protection;
 mod readers;
 mod retry_options;
 #[cfg(test)]

@@ -5,13 +5,12 @@
 
 use super::{KEEP_SECONDS, Setup};
 use crate::options::QueueOptions;
+use crate::options::protection::{SIGNS_OF_ALL_OPTIONS, has_all_options};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 const IS_ENABLED: &str = "retentionEnabled";
 const MAX_AGE: &str = "retentionSeconds";
-/// The clients of Queen MQ and generated ones send all of these, and people have no reason to. `maxSize` has no effect.
-const SIGNS_OF_ALL_OPTIONS: [&str; 3] = ["delayedProcessing", "maxSize", "windowBuffer"];
 
 impl Setup {
     /// Returns whether an administrator, or a worker's explicit setting, has said that settled messages stay for ever.
@@ -48,7 +47,7 @@ impl Setup {
         if !self.has_all_options() {
             return BTreeSet::new();
         }
-        let sends_all = SIGNS_OF_ALL_OPTIONS.iter().all(|name| changes.contains_key(*name));
+        let sends_all = has_all_options(changes);
         let (before, after) = (json!(before), json!(after));
         let is_decided = |name: &&str| {
             (changes.contains_key(*name) && !sends_all) || (earlier.is_decided(name) && before[name] == after[name])
