@@ -20,8 +20,10 @@ services:
     environment:
       DATABASE_URL: postgresql://queen_http@postgres:5432/queen
       PGPASSWORD_FILE: /run/secrets/http
-      # Inside the container. The line `ports` decides who reaches it: without authentication, only this machine.
       QUEEN_BIND_ADDR: 0.0.0.0
+      # No client needs a token. The line `ports` admits only this machine, besides the containers of this file.
+      # Before you change that line, turn on authentication: see docs/reference/sidecar.md.
+      JWT_ENABLED: "0"
     secrets: [http]
     volumes: ["buffer:/var/lib/queen"]
     ports: ["127.0.0.1:6632:6632"]

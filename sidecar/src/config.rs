@@ -36,7 +36,7 @@ pub struct Config {
     /// Prepare statements once for each connection. Set false for a PgBouncer without support for prepared statements
     #[arg(long, env = "QUEEN_PREPARED_STATEMENTS", default_value_t = true, value_parser = flag::read, action = Set)]
     pub prepared_statements: bool,
-    /// Address to listen on [default: 0.0.0.0 with authentication, otherwise 127.0.0.1]
+    /// Address to listen on. One that is not loopback needs JWT_ENABLED [default: 0.0.0.0 with authentication, otherwise 127.0.0.1]
     #[arg(long, env = "QUEEN_BIND_ADDR")]
     pub bind: Option<IpAddr>,
     /// Port to listen on. 0 takes a free port
@@ -105,15 +105,12 @@ pub struct Config {
 
 impl Config {
     pub fn bind_address(&self) -> IpAddr {
-        let default = if self.auth.jwt_enabled { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST };
+        let default = if self.auth.is_on() { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST };
         self.bind.unwrap_or(default.into())
     }
 
     /// Returns a warning for each setting that is allowed, but probably does not do what was meant.
     pub fn warnings(&self) -> Vec<String> {
-        let unused_key = self.auth.unused_key().map(|variable| {
-            format!("{variable} is set, but authentication is off, so no request needs a token; set JWT_ENABLED=1")
-        });
         let mode = self.default_subscription_mode.as_deref().unwrap_or("new");
         let unknown_mode = queen_core::input::subscription_mode::read(mode).is_none().then(|| {
             format!(
@@ -121,7 +118,7 @@ impl Config {
                  set it to new or all"
             )
         });
-        unused_key.into_iter().chain(unknown_mode).collect()
+        unknown_mode.into_iter().collect()
     }
 
     /// Checks that the settings are valid and consistent.
@@ -160,6 +157,7 @@ mod tests {
         for (arguments, address) in [
             (&[][..], "127.0.0.1"),
             (&["--jwt-enabled", "true"], "0.0.0.0"),
+            (&["--jwt-enabled", "false"], "127.0.0.1"),
             (&["--bind", "::"], "::"),
             (&["--jwt-enabled", "true", "--bind", "127.0.0.1"], "127.0.0.1"),
         ] {
@@ -170,9 +168,6 @@ mod tests {
     #[test]
     fn settings_that_have_no_effect_or_another_one_cause_a_warning() {
         for (arguments, expected) in [
-            (["--jwt-secret", "hidden"], "JWT_SECRET is set, but authentication is off"),
-            (["--jwt-public-key", "hidden"], "JWT_PUBLIC_KEY is set, but authentication is off"),
-            (["--jwt-jwks-url", "hidden"], "JWT_JWKS_URL is set, but authentication is off"),
             (
                 ["--default-subscription-mode", "latest"],
                 r#"DEFAULT_SUBSCRIPTION_MODE is "latest", which counts as all"#,
@@ -180,14 +175,9 @@ mod tests {
             (["--default-subscription-mode", ""], r#"DEFAULT_SUBSCRIPTION_MODE is "", which counts as all"#),
         ] {
             let warnings = config(&arguments).warnings().concat();
-            assert!(warnings.starts_with(expected) && !warnings.contains("hidden"), "{warnings}");
+            assert!(warnings.starts_with(expected), "{warnings}");
         }
-        for arguments in [
-            &["--jwt-secret", "hidden", "--jwt-enabled", "1"][..],
-            &["--jwt-secret", ""],
-            &["--default-subscription-mode", "ALL"],
-            &["--default-subscription-mode", "new-only"],
-        ] {
+        for arguments in [&["--default-subscription-mode", "ALL"], &["--default-subscription-mode", "new-only"]] {
             assert!(config(arguments).warnings().is_empty(), "{arguments:?}");
         }
     }

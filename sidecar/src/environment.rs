@@ -24,18 +24,29 @@ pub fn prepare<'a>(variables: impl Iterator<Item = &'a str>) -> Result<(), Strin
             changes.push((name, trim(name, &value).to_owned()));
         }
     }
+    let mut read_files = Vec::new();
     for name in SECRETS {
-        changes.extend(read_file(name)?.map(|secret| (name, secret)));
+        if let Some(secret) = read_file(name)? {
+            changes.push((name, secret));
+            read_files.push(format!("{name}_FILE"));
+        }
     }
     if changes.is_empty() {
         return Ok(());
     }
     let mut command = Command::new(env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?);
     command.args(env::args_os().skip(1)).envs(changes);
-    for name in SECRETS {
-        command.env_remove(format!("{name}_FILE"));
+    for variable in read_files {
+        command.env_remove(variable);
     }
     Err(format!("cannot start again with the settings: {}", command.exec()))
+}
+
+/// Returns the names of all variables and flags of this process, whether or not they are settings.
+pub fn given_names() -> Vec<String> {
+    let flags = env::args_os().filter(|argument| argument.as_encoded_bytes().starts_with(b"--"));
+    let names = env::vars_os().map(|(name, _)| name).chain(flags);
+    names.filter_map(|name| name.to_string_lossy().split('=').next().map(str::to_owned)).collect()
 }
 
 /// Returns a warning if the database's password seems to have been saved with stray spaces.

@@ -6,7 +6,7 @@ use crate::http::connection;
 use crate::http::unreadable_request::Explaining;
 use crate::metrics::load;
 use crate::state::App;
-use crate::{background_tasks, logging, routes};
+use crate::{auth, background_tasks, logging, routes};
 use axum::Router;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -38,6 +38,7 @@ const OTHER_OPEN_FILES: usize = 64;
 
 /// Runs the sidecar until SIGTERM or SIGINT.
 pub fn run(config: Config) -> Result<(), String> {
+    auth::check_choice(config.auth.jwt_enabled, &environment::given_names(), config.bind_address())?;
     logging::start(&config)?;
     for warning in config.warnings().iter().map(String::as_str).chain(environment::password_warning()) {
         tracing::warn!("{warning}");
@@ -53,13 +54,6 @@ async fn serve(config: Config) -> Result<(), String> {
     let address = SocketAddr::new(config.bind_address(), config.port);
     let listener = TcpListener::bind(address).await.map_err(|e| cannot_listen(address, &e))?;
     let address = listener.local_addr().map_err(|e| cannot_listen(address, &e))?;
-    if !config.auth.jwt_enabled && !address.ip().is_loopback() {
-        tracing::warn!(
-            %address,
-            "authentication is off: every client that reaches this address can read, push and delete messages; \
-             set JWT_ENABLED=1, or QUEEN_BIND_ADDR=127.0.0.1"
-        );
-    }
     let max_connections = max_connections(&config);
     let free_connections = Arc::new(Semaphore::new(max_connections as usize));
     let app = App::new(config)?;

@@ -1,12 +1,16 @@
 //! Tokens for a sidecar with the variables [`AUTHENTICATION`]. They never expire.
 
 /// Subject `ada`, role `admin`.
-pub const ADA: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJhZGEiLCJyb2xlIjoiYWRtaW4ifQ.ZZznxmMiMDaqhos4xQ5Ymdi9kMLKaiKoTYqJLQtExr4";
+pub const ADA: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJhZGEiLCJyb2xlIjoiYWRtaW4ifQ.m2sSDpBCz6k54T6E7X4tymL2vSW0YmFaExXZhHZdwEQ";
 /// Subject `grace`, role `read-write`.
-pub const GRACE: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJncmFjZSIsInJvbGUiOiJyZWFkLXdyaXRlIn0.EvX_wQ1-jGYoa5i8wal2GTsbKWQn2hOaEPdsGNq8H6Q";
+pub const GRACE: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJncmFjZSIsInJvbGUiOiJyZWFkLXdyaXRlIn0.guwys_jGT7s77JDvdo-Arz0voshw26Da-4d0c8kdyOI";
 /// Subject `eve`, role `read-only`.
-pub const EVE: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJldmUiLCJyb2xlIjoicmVhZC1vbmx5In0.T5lBtfpszDscd2Ra7aWygTbBjulmR0P9tW1FZrUch30";
+pub const EVE: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJldmUiLCJyb2xlIjoicmVhZC1vbmx5In0.uUW2Wbmj8yD2llbQl49kKnqI1M_sk0VG1ncFVuMFCMc";
 /// No subject, role `admin`.
 pub const NO_SUBJECT: &str =
-    "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJyb2xlIjoiYWRtaW4ifQ.3-oawQEmWQq98C7Z4osEftx5lDIZyvpw61fv1o1im9I";
-pub const AUTHENTICATION: [(&str, &str); 2] = [("JWT_ENABLED", "true"), ("JWT_SECRET", "a secret of the tests")];
+    "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJyb2xlIjoiYWRtaW4ifQ.3XySVu2_ygxHBywq2OF6EouewG-wnvoIZh2Ewl6GvqQ";
+/// Subject `prometheus`, no role.
+pub const SCRAPER: &str =
+    "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJwcm9tZXRoZXVzIn0.0rJtBPLTleiWO6IgIpMdeq-jEPEztCPSHezkD6rIbSY";
+pub const AUTHENTICATION: [(&str, &str); 2] =
+    [("JWT_ENABLED", "true"), ("JWT_SECRET", "a secret of the tests, with 32 bytes or more")];

@@ -149,11 +149,3 @@ async fn allowed_host_names_are_accepted() {
         }
     }
 }
-
-#[tokio::test]
-async fn warns_if_other_machines_can_connect_without_authentication() {
-    let open = sidecar_with(&[("QUEEN_BIND_ADDR", "0.0.0.0")]).await;
-    assert!(open.log().contains("authentication is off"), "{}", open.log());
-    let closed = sidecar_with(&[]).await;
-    assert!(!closed.log().contains("authentication is off"), "{}", closed.log());
-}

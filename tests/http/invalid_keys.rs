@@ -1,7 +1,8 @@
 //! While the key file is invalid, `/health` says so, and no encrypted message is delivered.
 
 use crate::cli::{DeadLetterDatabase, create_login};
-use queen_tests::sidecar::{Sidecar, json};
+use queen_tests::sidecar::{Method, Sidecar, json};
+use queen_tests::tokens::AUTHENTICATION;
 use queen_tests::{SUPERUSER, alter_database, shared_cluster};
 use std::os::unix::fs::PermissionsExt;
 
@@ -35,6 +36,28 @@ async fn health_and_pops_report_an_invalid_key_file_until_it_is_corrected() {
     assert_eq!(http.get("/health").await.expect(200)["status"], "healthy");
     assert!(http.get("/metrics/prometheus").await.text.contains("queen_keys_invalid 0\n"));
     assert_eq!(http.pop("q", "").await[0]["data"], "secret");
+}
+
+#[tokio::test]
+async fn with_authentication_health_names_no_queue_that_lacks_a_key() {
+    let cluster = shared_cluster();
+    let database = cluster.fresh_database().await;
+    let set_key = |id: &str| {
+        let key = format!("{id}:{}", "c0ffee00".repeat(8));
+        cluster.psql(SUPERUSER, &alter_database(&database, &[("queen.encryption_keys", &key)]))
+    };
+    set_key("lost");
+    let open = Sidecar::start(cluster, &database);
+    open.configure("payroll", &json!({"encryptionEnabled": true})).await;
+    let schedule = json!({"cron": "0 0 1 1 *", "payload": 1}).to_string();
+    let declared = open.send(open.request(Method::PUT, "/api/v1/schedules/payroll/yearly").body(schedule)).await;
+    assert!(declared.status < 300, "{}", declared.text);
+
+    set_key("other");
+    assert!(Sidecar::start(cluster, &database).get("/health").await.text.contains("payroll"));
+    let health = Sidecar::start_with(cluster, &database, &AUTHENTICATION).get("/health").await;
+    assert_eq!(health.expect(200)["status"], "degraded");
+    assert!(health.text.contains("queen.problems()") && !health.text.contains("payroll"), "{}", health.text);
 }
 
 #[tokio::test]

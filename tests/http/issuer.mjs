@@ -32,6 +32,7 @@ const algorithms = [
     ["ES384", "sha384", generate("ec", { namedCurve: "P-384" }), ecdsa],
     ["ES512", "sha512", generate("ec", { namedCurve: "P-521" }), ecdsa],
     ["EdDSA", null, generate("ed25519")],
+    ["Ed25519", null, generate("ed25519")],
 ]
 
 /** Returns a key with its numbers changed by `change`, and written in padded standard base64. */

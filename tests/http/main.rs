@@ -4,6 +4,7 @@
 
 mod ack;
 mod admin_routes;
+mod authentication;
 mod batch_law;
 mod batching;
 mod cancel_requests;

@@ -3,6 +3,7 @@
 use crate::programs::{Folder, Server, adapt, block_of_the_manual, free_address};
 use crate::sidecar;
 use queen_tests::sidecar::{Sidecar, Value, json};
+use queen_tests::tokens::{AUTHENTICATION, SCRAPER};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,7 @@ impl Prometheus {
         let rules = folder.write("alerts.yml", rules);
         let example = adapt(block_of_the_manual("yaml"), "/etc/prometheus/queen-alerts.yml", &rules);
         let example = adapt(&example, "queen.internal:6632", http.url().trim_start_matches("http://"));
+        let example = adapt(&example, "/etc/prometheus/queen-token", &folder.write("token", format!("{SCRAPER}\n")));
         let file = folder.write("prometheus.yml", example + settings);
         let mut command = Command::new("prometheus");
         command.args([
@@ -100,6 +102,14 @@ async fn prometheus_scrapes_a_busy_sidecar_and_an_alert_fires() {
     let alert = &rules.iter().find(|rule| rule["name"] == "ReplaysFailAgain").unwrap()["alerts"][0];
     assert_eq!((&alert["labels"]["severity"], &alert["labels"]["owner"]), (&json!("critical"), &json!("payments")));
     assert_eq!(alert["annotations"]["summary"], "Replayed messages of eu/orders (billing) fail again");
+}
+
+#[tokio::test]
+async fn prometheus_scrapes_with_a_token_that_has_no_role() {
+    let http = crate::sidecar_with(&AUTHENTICATION).await;
+    http.sql().await.batch_execute("SELECT queen.push('orders', '1')").await.unwrap();
+    http.get("/metrics/prometheus").await.expect(401);
+    Prometheus::start(&http, ALERTS).wait_for(r#"queen_queue_stored_total{queue="orders"} == 1"#).await;
 }
 
 #[tokio::test]

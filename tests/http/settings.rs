@@ -100,13 +100,11 @@ fn an_invalid_value_is_reported_under_the_name_that_was_used() {
 
 #[tokio::test]
 async fn risky_settings_are_logged_at_the_start() {
-    let risky = [("JWT_SECRET", "hidden"), ("DEFAULT_SUBSCRIPTION_MODE", "latest"), ("PGPASSWORD", "hidden ")];
+    let risky = [("DEFAULT_SUBSCRIPTION_MODE", "latest"), ("PGPASSWORD", "hidden ")];
     let log = logged(&sidecar_with(&risky).await, "listening").await;
-    for warning in ["set JWT_ENABLED=1", "DEFAULT_SUBSCRIPTION_MODE is", "PGPASSWORD begins or ends with a space"] {
+    for warning in ["DEFAULT_SUBSCRIPTION_MODE is", "PGPASSWORD begins or ends with a space"] {
         assert!(log.contains(warning) && !log.contains("hidden"), "{warning}: {log}");
     }
-    let padded = format!("{:40}", "abc");
-    logged(&sidecar_with(&[("JWT_ENABLED", "1"), ("JWT_SECRET", &padded)]).await, "fewer than 32 bytes").await;
 }
 
 #[test]

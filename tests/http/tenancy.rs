@@ -187,14 +187,14 @@ async fn tenant_header_is_ignored_without_its_setting() {
     }
 }
 
-// These tokens are signed with the secret below and never expire.
-const ADMIN: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJhZGEiLCJyb2xlIjoiYWRtaW4ifQ.ZZznxmMiMDaqhos4xQ5Ymdi9kMLKaiKoTYqJLQtExr4";
-const READER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJldmUiLCJyb2xlIjoicmVhZC1vbmx5In0.T5lBtfpszDscd2Ra7aWygTbBjulmR0P9tW1FZrUch30";
-const WRITER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJib2IiLCJyb2xlIjoid3JpdGUtb25seSJ9.yTmM5wejhvCNKgqnNxIIObevHAgq1xBFn6NQWhJ0CEU";
+// These tokens are signed with the secret of `AUTHENTICATION`, and never expire.
+const ADMIN: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJhZGEiLCJyb2xlIjoiYWRtaW4ifQ.m2sSDpBCz6k54T6E7X4tymL2vSW0YmFaExXZhHZdwEQ";
+const READER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJldmUiLCJyb2xlIjoicmVhZC1vbmx5In0.uUW2Wbmj8yD2llbQl49kKnqI1M_sk0VG1ncFVuMFCMc";
+const WRITER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJzdWIiOiJib2IiLCJyb2xlIjoid3JpdGUtb25seSJ9.gUzYD3EzzEZs4C_CZoU6spBAboqcU-ysZkhvgWZmn40";
 
 #[tokio::test]
 async fn token_sets_the_producer_of_messages_and_limits_requests_by_role() {
-    let http = sidecar_with(&[("JWT_ENABLED", "true"), ("JWT_SECRET", "a secret of the tests")]).await;
+    let http = sidecar_with(&queen_tests::tokens::AUTHENTICATION).await;
     let request_as = async |token: Option<&str>, method: Method, path: &str, body: Value| {
         let request = http.request(method, path).body(body.to_string());
         let request = match token {

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 const ALGORITHMS: [&str; 9] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"];
 
-fn issue(claims: &[Value]) -> Value {
+pub fn issue(claims: &[Value]) -> Value {
     let output = Command::new("node")
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/http/issuer.mjs"))
         .arg(json!(claims).to_string())
@@ -27,7 +27,7 @@ fn issued() -> &'static Value {
 }
 
 /// Serves a document until the tests end, and returns its URL.
-fn publish(document: String) -> String {
+pub fn publish(document: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -42,7 +42,7 @@ fn publish(document: String) -> String {
 
 fn sidecar_with_tokens(settings: &[(&str, &str)]) -> Sidecar {
     let database = shared_cluster().fresh_database_blocking();
-    let common = [("JWT_ENABLED", "1"), ("JWT_JWKS_TIMEOUT_MS", "120000")];
+    let common = [("JWT_ENABLED", "1"), ("JWT_JWKS_TIMEOUT_MS", "120000"), ("JWT_ISSUER", "*"), ("JWT_AUDIENCE", "*")];
     Sidecar::start_with(shared_cluster(), &database, &[&common, settings].concat())
 }
 
@@ -123,6 +123,19 @@ async fn each_algorithm_verifies_with_a_published_key_and_with_a_pem() {
 }
 
 #[tokio::test]
+async fn ed25519_and_eddsa_name_the_same_algorithm() {
+    let names = ["Ed25519", "EdDSA"];
+    for (in_keys, in_setting) in [(names[0], names[1]), (names[1], names[0])] {
+        let mut keys = names.map(|name| issued()[name]["jwk"].clone());
+        keys.iter_mut().for_each(|key| key["alg"] = json!(in_keys));
+        let http = sidecar_with_keys(&keys, &[("JWT_ALGORITHM", in_setting)]);
+        for in_token in names {
+            assert_eq!(verdict(&http, &issued()[in_token]["tokens"][0]).await, "accepted", "{in_token} with {in_keys}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn numbers_of_a_key_may_have_padding_and_more_or_fewer_zeros() {
     for (spelling, algorithms) in [
         ("padded", &["RS256", "ES256", "EdDSA"][..]),
@@ -140,18 +153,19 @@ async fn numbers_of_a_key_may_have_padding_and_more_or_fewer_zeros() {
 
 #[tokio::test]
 async fn each_skipped_key_is_logged_once_with_the_reason() {
-    let changed = |algorithm: &str, member: &str, value: &str| {
+    let changed = |algorithm: &str, member: &str, value: Value| {
         let mut key = issued()[algorithm]["jwk"].clone();
-        key[member] = json!(value);
+        key[member] = value;
         key
     };
     let skipped = [
-        (changed("RS256", "use", "enc"), "not for signatures"),
-        (changed("RS384", "n", &"_".repeat(172)), "1032 bits"),
-        (changed("RS512", "e", "?"), "member e"),
-        (changed("PS256", "alg", "HS256"), "its alg"),
-        (changed("ES256", "crv", "secp256k1"), "kty and crv"),
-        (changed("ES384", "alg", "ES256"), "its alg"),
+        (changed("RS256", "use", json!("enc")), "not for signatures"),
+        (changed("PS384", "key_ops", json!(["encrypt"])), "not for signatures"),
+        (changed("RS384", "n", json!("_".repeat(172))), "1032 bits"),
+        (changed("RS512", "e", json!("?")), "member e"),
+        (changed("PS256", "alg", json!("HS256")), "its alg"),
+        (changed("ES256", "crv", json!("secp256k1")), "kty and crv"),
+        (changed("ES384", "alg", json!("ES256")), "its alg"),
         (issued()["ES512"]["jwk"].clone(), "kty and crv"),
     ];
     let http =

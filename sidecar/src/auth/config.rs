@@ -9,14 +9,14 @@ use queen_core::input::flag;
 // This type does not implement `Debug`, so that secrets cannot be logged.
 #[derive(Args, Clone)]
 pub struct AuthConfig {
-    /// Require a JSON Web Token
-    #[arg(long, env = "JWT_ENABLED", default_value_t = false, value_parser = flag::read, action = ArgAction::Set)]
-    pub jwt_enabled: bool,
+    /// Require a JSON Web Token. It must be given with any other JWT setting, and with an address that is not loopback
+    #[arg(long, env = "JWT_ENABLED", value_parser = flag::read, action = ArgAction::Set)]
+    pub jwt_enabled: Option<bool>,
     /// Algorithm that tokens are signed with. RS256 also accepts RS384 and RS512; auto accepts all algorithms for which
     /// there is a key
     #[arg(long, env = "JWT_ALGORITHM", value_enum, ignore_case = true, default_value_t = AcceptedAlgorithms::Hs256)]
     pub jwt_algorithm: AcceptedAlgorithms,
-    /// Secret for tokens that are signed with HS256, HS384 or HS512
+    /// Secret for tokens that are signed with HS256, HS384 or HS512, of at least 32 bytes
     #[arg(long, env = "JWT_SECRET", hide_env_values = true, allow_hyphen_values = true)]
     pub jwt_secret: Option<String>,
     /// Public key in PEM format: RSA for the RS and PS algorithms, P-256 for ES256, P-384 for ES384, or Ed25519 for
@@ -32,27 +32,20 @@ pub struct AuthConfig {
     /// Longest time for a fetch of the issuer's keys, in milliseconds
     #[arg(long, env = "JWT_JWKS_TIMEOUT_MS", default_value_t = 5000, value_parser = integer(1..=u32::MAX))]
     pub jwt_jwks_timeout_ms: u32,
-    /// Required value of the claim iss [default: not checked]
+    /// Required value of the claim iss, a JSON list of such values, or * for any. A public key needs this setting
+    /// [default: not checked]
     #[arg(long, env = "JWT_ISSUER")]
     pub jwt_issuer: Option<String>,
-    /// Value that the claim aud must be or contain, or a JSON list of such values; a token without aud needs one in
-    /// client_id [default: not checked]
+    /// Value that the claim aud must be or contain, a JSON list of such values, or * for any; a token without aud needs
+    /// one in client_id. A public key needs this setting [default: tokens must have no aud]
     #[arg(long, env = "JWT_AUDIENCE")]
     pub jwt_audience: Option<String>,
     /// Seconds by which the clocks of the issuer and this server may differ
     #[arg(long, env = "JWT_CLOCK_SKEW", default_value_t = 30, value_parser = integer(0..=u32::MAX))]
     pub jwt_clock_skew: u32,
     /// Paths that need no token, separated by commas
-    #[arg(
-        long,
-        env = "JWT_SKIP_PATHS",
-        value_delimiter = ',',
-        default_value = "/health,/metrics/prometheus,/metrics,/"
-    )]
+    #[arg(long, env = "JWT_SKIP_PATHS", value_delimiter = ',', default_value = "/health,/")]
     pub jwt_skip_paths: Vec<String>,
-    /// Require a token for /metrics and /metrics/prometheus, with a role that may read
-    #[arg(long, env = "JWT_PROTECT_METRICS", default_value_t = false, value_parser = flag::read, action = ArgAction::Set)]
-    pub jwt_protect_metrics: bool,
     /// Claim with the caller's role. The claims scope and scp can have several, separated by blanks
     #[arg(long, env = "JWT_ROLES_CLAIM", default_value = "role")]
     pub jwt_roles_claim: String,
@@ -84,15 +77,8 @@ pub struct AuthConfig {
 }
 
 impl AuthConfig {
-    /// Returns the variable of a key that is set although authentication is off.
-    pub fn unused_key(&self) -> Option<&'static str> {
-        let keys = [
-            ("JWT_SECRET", &self.jwt_secret),
-            ("JWT_PUBLIC_KEY", &self.jwt_public_key),
-            ("JWT_JWKS_URL", &self.jwt_jwks_url),
-        ];
-        let (variable, _) = keys.into_iter().find(|(_, key)| key.as_ref().is_some_and(|key| !key.is_empty()))?;
-        (!self.jwt_enabled).then_some(variable)
+    pub fn is_on(&self) -> bool {
+        self.jwt_enabled == Some(true)
     }
 
     pub fn sign_in_url(&self) -> Option<&str> {
@@ -131,7 +117,7 @@ pub enum AcceptedAlgorithms {
     Ps512,
     Es256,
     Es384,
-    #[value(name = "EdDSA")]
+    #[value(name = "EdDSA", alias = "Ed25519")]
     EdDsa,
     #[value(name = "auto")]
     Auto,

@@ -13,7 +13,7 @@ use jsonwebtoken::{AlgorithmFamily, DecodingKey};
 use queen_core::input::text;
 use std::time::Duration;
 
-/// The sidecar warns if the HMAC secret has fewer bytes than this, because attackers could guess it (RFC 7518, 3.2).
+/// Whoever has seen one token could find a shorter HMAC secret by trying (RFC 7518, 3.2).
 const MIN_SECRET_BYTES: usize = 32;
 
 pub struct Keys {
@@ -44,11 +44,15 @@ impl Keys {
         if accepted.is_empty() {
             return Err(format!("JWT_ENABLED is set, but there is no key: {}", how_to_add_key(config.jwt_algorithm)));
         }
-        let is_short = text::trim(secret).len() < MIN_SECRET_BYTES;
-        if is_short && accepted.iter().any(|algorithm| algorithm.family() == AlgorithmFamily::Hmac) {
-            tracing::warn!("JWT_SECRET has fewer than {MIN_SECRET_BYTES} bytes and can be guessed from a token");
+        if accepted.iter().any(|algorithm| algorithm.family() == AlgorithmFamily::Hmac) {
+            check_secret(secret)?;
         }
         Ok(Keys { accepted, secrets, public, published })
+    }
+
+    /// Returns the variable that gives a public key, if tokens are verified with one.
+    pub fn public_key_variable(&self) -> Option<&'static str> {
+        self.published.as_ref().map(|_| "JWT_JWKS_URL").or(self.public.as_ref().map(|_| "JWT_PUBLIC_KEY"))
     }
 
     /// Returns the keys of which one must have signed a token with this algorithm and key id.
@@ -69,6 +73,22 @@ impl Keys {
         };
         Ok(vec![key?])
     }
+}
+
+/// Refuses a secret with which strangers could sign.
+fn check_secret(secret: &str) -> Result<(), String> {
+    if text::trim(secret).len() < MIN_SECRET_BYTES {
+        return Err(format!(
+            "JWT_SECRET has fewer than {MIN_SECRET_BYTES} bytes, so it can be guessed from a token; make a new one \
+             with `openssl rand -hex 32`, and sign the tokens with it"
+        ));
+    }
+    if secret.contains("PUBLIC KEY-----") || secret.contains("BEGIN CERTIFICATE") {
+        return Err("JWT_SECRET is a public key or a certificate, so anybody could sign with it; put the public key \
+                    into JWT_PUBLIC_KEY, and set JWT_ALGORITHM"
+            .to_owned());
+    }
+    Ok(())
 }
 
 /// Returns the secret as it is, without a byte order mark, and trimmed. Only the issuer knows whether outer spaces

@@ -1,10 +1,12 @@
 //! Authentication: checks the token of a request, and whether the roles in the token allow the request.
 
+mod choice;
 mod config;
 mod jwks;
 mod keys;
 mod names;
 mod one_or_list;
+mod origin;
 mod public_key;
 mod refusal;
 mod role_claim;
@@ -15,6 +17,7 @@ mod token;
 #[cfg(test)]
 pub mod tests;
 
+pub use choice::check_choice;
 pub use config::AuthConfig;
 pub use names::Name;
 pub use refusal::add_challenge;
@@ -57,14 +60,14 @@ impl Auth {
         if !config.sign_in_url().is_none_or(is_address) {
             return Err("JWT_SIGN_IN_URL must begin with /, https:// or http://".to_owned());
         }
-        if !config.jwt_enabled && config.jwt_service_claim.as_ref().is_some_and(|name| !name.is_empty()) {
+        if !config.is_on() && config.jwt_service_claim.as_ref().is_some_and(|name| !name.is_empty()) {
             return Err(
-                "JWT_SERVICE_CLAIM needs JWT_ENABLED, because every client has full access without it".to_owned()
+                "JWT_SERVICE_CLAIM needs JWT_ENABLED=1, because every client has full access without it".to_owned()
             );
         }
         Ok(Auth {
-            role_names: if config.jwt_enabled { config.role_names()? } else { Vec::new() },
-            tokens: config.jwt_enabled.then(|| Tokens::new(config)).transpose()?,
+            role_names: if config.is_on() { config.role_names()? } else { Vec::new() },
+            tokens: config.is_on().then(|| Tokens::new(config)).transpose()?,
             config: config.clone(),
         })
     }
@@ -105,9 +108,7 @@ impl Auth {
             let Some(tokens) = &self.tokens else {
                 return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
             };
-            let level = if self.config.jwt_protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
-                Level::ReadOnly
-            } else if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
+            let level = if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
                 Level::Public
             } else {
                 required_level(method, path)
@@ -131,7 +132,7 @@ impl Auth {
             }
             let roles = &self.role_names;
             let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
-            if !has(level) {
+            if level != Level::AnyToken && !has(level) {
                 return Err(refuse(Refusal::Forbidden));
             }
             let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));

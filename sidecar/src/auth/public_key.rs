@@ -59,7 +59,7 @@ impl PublicKey {
     /// Reads a JSON Web Key (RFC 7518, 6). Unlike `jsonwebtoken`, it accepts the numbers as issuers really write them:
     /// with a sign byte, without leading zeros, with padding, or in the standard alphabet of base64.
     pub fn from_jwk(jwk: &Value) -> Result<PublicKey, Unusable> {
-        if !jwk["use"].is_null() && jwk["use"] != "sig" {
+        if !is_for_signatures(jwk) {
             return Err(Unusable::NotForSignatures);
         }
         let mut public = match (jwk["kty"].as_str(), jwk["crv"].as_str()) {
@@ -69,7 +69,7 @@ impl PublicKey {
             _ => Err(Unusable::UnknownType),
         }?;
         if !jwk["alg"].is_null() {
-            let only = jwk["alg"].as_str().and_then(|name| name.parse().ok());
+            let only = jwk["alg"].as_str().and_then(algorithm);
             public.algorithms.retain(|algorithm| Some(*algorithm) == only);
         }
         if public.algorithms.is_empty() { Err(Unusable::WrongAlgorithm) } else { Ok(public) }
@@ -78,6 +78,20 @@ impl PublicKey {
     pub fn verifies(&self, algorithm: Algorithm) -> bool {
         self.algorithms.contains(&algorithm)
     }
+}
+
+/// Reads the `alg` of a key or a token. RFC 9864 prefers the name `Ed25519` to `EdDSA`.
+pub fn algorithm(name: &str) -> Option<Algorithm> {
+    if name == "Ed25519" { Some(EdDSA) } else { name.parse().ok() }
+}
+
+/// RFC 7517, 4.2 and 4.3. An empty `key_ops` counts as absent, as serializers write it for a list that was never set.
+fn is_for_signatures(jwk: &Value) -> bool {
+    let may_verify = match &jwk["key_ops"] {
+        Value::Array(operations) => operations.is_empty() || operations.iter().any(|operation| operation == "verify"),
+        other => other.is_null() || other == "verify",
+    };
+    may_verify && (jwk["use"].is_null() || jwk["use"] == "sig")
 }
 
 fn rsa(jwk: &Value) -> Result<PublicKey, Unusable> {

@@ -31,6 +31,8 @@ pub enum Refusal {
     InvalidIssuer,
     #[error("Invalid token audience")]
     InvalidAudience,
+    #[error("Invalid token audience: the token has the claim aud, so the sidecar needs its value in JWT_AUDIENCE")]
+    UnexpectedAudience,
     #[error("Unknown key ID")]
     UnknownKey,
     /// The issuer's keys could not be fetched yet, so the token cannot be checked.

@@ -6,6 +6,8 @@ use axum::http::Method;
 pub enum Level {
     /// The route needs no token.
     Public,
+    /// The route needs a valid token, but no role.
+    AnyToken,
     /// The route needs a token that may read.
     ReadOnly,
     /// The route needs a token that may push.
@@ -27,7 +29,7 @@ pub enum Role {
 impl Role {
     pub fn satisfies(self, level: Level) -> bool {
         match level {
-            Level::Public => true,
+            Level::Public | Level::AnyToken => true,
             Level::ReadOnly => self != Role::WriteOnly,
             Level::WriteOnly => self != Role::ReadOnly,
             Level::ReadWrite => matches!(self, Role::ReadWrite | Role::Admin),
@@ -36,17 +38,11 @@ impl Role {
     }
 }
 
-const PUBLIC: [&str; 9] = [
-    "/",
-    "/console",
-    "/health",
-    "/metrics",
-    "/metrics/prometheus",
-    "/openapi.json",
-    "/auth/me",
-    "/auth/login",
-    "/auth/logout",
-];
+/// The responses of these paths must name neither a queue nor a group.
+const PUBLIC: [&str; 7] = ["/", "/console", "/health", "/openapi.json", "/auth/me", "/auth/login", "/auth/logout"];
+
+/// Metrics name queues and groups. They need no role, so that the token of a scraper can do nothing else.
+const METRICS: [&str; 2] = ["/metrics", "/metrics/prometheus"];
 
 /// Path prefixes of the web console's static files, which need no token because they contain no user data.
 const PUBLIC_BEGINNINGS: [&str; 3] = ["/console/", "/assets/", "/favicon"];
@@ -89,6 +85,9 @@ const WRITE_ONLY_POSTS: [&str; 3] = ["/api/v1/push", "/api/v1/timers", "/api/v1/
 pub fn required_level(method: &Method, path: &str) -> Level {
     if PUBLIC.contains(&path) || PUBLIC_BEGINNINGS.iter().any(|beginning| path.starts_with(beginning)) {
         return Level::Public;
+    }
+    if METRICS.contains(&path) {
+        return Level::AnyToken;
     }
     let is_below = |root: &&str| path.strip_prefix(*root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     if ADMIN.iter().any(is_below) {

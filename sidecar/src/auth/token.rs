@@ -4,8 +4,10 @@ use super::config::AuthConfig;
 use super::keys::Keys;
 use super::names::Name;
 use super::one_or_list;
+use super::origin::Origin;
+use super::public_key;
 use super::refusal::Refusal;
-use super::role_claim::{self, texts};
+use super::role_claim;
 use super::services;
 use super::services::Service;
 use axum::http::{HeaderMap, header};
@@ -35,9 +37,7 @@ struct Header {
 
 pub struct Tokens {
     keys: Keys,
-    issuer: Option<String>,
-    /// Empty if the audience is not checked.
-    audiences: Vec<String>,
+    origin: Origin,
     name_claims: Vec<String>,
     clock_skew: f64,
     role_claims: BTreeSet<String>,
@@ -47,17 +47,10 @@ pub struct Tokens {
 
 impl Tokens {
     pub fn new(config: &AuthConfig) -> Result<Tokens, String> {
-        let issuer = config.jwt_issuer.clone().filter(|text| !text.is_empty());
-        let audiences = one_or_list::read("JWT_AUDIENCE", config.jwt_audience.as_deref().unwrap_or_default())?;
-        if issuer.is_none() || audiences.is_empty() {
-            tracing::warn!(
-                "tokens that the same key signs for other services are accepted, too; set JWT_ISSUER and JWT_AUDIENCE"
-            );
-        }
+        let keys = Keys::new(config)?;
         Ok(Tokens {
-            keys: Keys::new(config)?,
-            issuer,
-            audiences,
+            origin: Origin::new(config, keys.public_key_variable())?,
+            keys,
             name_claims: one_or_list::read("JWT_NAME_CLAIM", config.jwt_name_claim.as_deref().unwrap_or_default())?,
             clock_skew: config.jwt_clock_skew.into(),
             role_claims: [config.jwt_roles_claim.clone(), config.jwt_roles_array_claim.clone()].into(),
@@ -75,7 +68,7 @@ impl Tokens {
         if header.crit.is_some() || claims.contains('.') {
             return Err(Refusal::BadHeader);
         }
-        let algorithm = header.alg.parse().map_err(|_| Refusal::UnsupportedAlgorithm)?;
+        let algorithm = public_key::algorithm(&header.alg).ok_or(Refusal::UnsupportedAlgorithm)?;
         let keys = self.keys.find(algorithm, header.kid.as_deref()).await?;
         let has_signed = |key| jsonwebtoken::crypto::verify(signature, message.as_bytes(), key, algorithm);
         if !keys.iter().any(|key| has_signed(key).unwrap_or(false)) {
@@ -98,14 +91,7 @@ impl Tokens {
         if time(claims, "iat")?.is_some_and(|iat| iat > now + self.clock_skew) {
             return Err(Refusal::IssuedInFuture);
         }
-        if self.issuer.is_some() && claims.get("iss").and_then(Value::as_str) != self.issuer.as_deref() {
-            return Err(Refusal::InvalidIssuer);
-        }
-        // Cognito's access tokens have no `aud`. Beside an `aud`, `client_id` only says who asked for the token.
-        let audiences = claims.get("aud").or_else(|| claims.get("client_id"));
-        if !self.audiences.is_empty() && !texts(audiences).any(|aud| self.audiences.iter().any(|own| own == aud)) {
-            return Err(Refusal::InvalidAudience);
-        }
+        self.origin.check(claims)?;
         let subject = match claims.get("sub") {
             None | Some(Value::Null) => None,
             // Refuse a `sub` claim with a zero byte, because PostgreSQL cannot store it.

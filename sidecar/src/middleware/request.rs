@@ -58,7 +58,7 @@ pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> 
 async fn admit(app: &Shared, request: Request, remarks: Remarks) -> Result<Request, Problem> {
     let (mut request, body) = request.into_parts();
     let (method, path, headers) = (&request.method, request.uri.path(), &request.headers);
-    if !app.config.auth.jwt_enabled {
+    if !app.config.auth.is_on() {
         cross_site::check_host(headers, &app.config.allowed_hosts)?;
     }
     cross_site::check_page(path, headers)?;

@@ -22,7 +22,8 @@ async fn of_sidecar(app: &Shared) -> Vec<Value> {
         findings
             .push(json!({ "kind": kind, "subject": variable, "harm": harm, "statement": null, "needsRestart": true }));
     };
-    if !app.config.auth.jwt_enabled {
+    // Loopback needs no setting, but a proxy on this machine can pass on the requests of strangers.
+    if app.config.auth.jwt_enabled.is_none() {
         add("no_authentication", "JWT_ENABLED", "Whoever reaches the port can do everything. Set it to 1, give a key");
     }
     if app.database.target.crosses_network_unverified() {

@@ -18,6 +18,8 @@ const API_VERSION: &str = "1.6.0";
 /// A busy pool must not delay the health check a second time.
 const KEY_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
+const KEY_PROBLEM_WITHOUT_NAMES: &str = "an encryption key is invalid or missing; queen.problems() has the cause";
+
 pub async fn status() -> Response {
     ok(&value!({ "status": "ok", "engine": "queen-postgres" }))
 }
@@ -46,7 +48,9 @@ pub async fn health(State(app): State<Shared>) -> Response {
     }
     // Answer 200 all the same, because most requests still work.
     if is_healthy {
-        let problems: Vec<String> = key_problem(&app).await.into_iter().chain(database.warning).collect();
+        // The cause can name a queue, and this route needs no token.
+        let disclose = |cause| if app.config.auth.is_on() { KEY_PROBLEM_WITHOUT_NAMES.to_owned() } else { cause };
+        let problems: Vec<String> = key_problem(&app).await.map(disclose).into_iter().chain(database.warning).collect();
         if !problems.is_empty() {
             body["status"] = "degraded".into();
             body["error"] = problems.join("; ").into();

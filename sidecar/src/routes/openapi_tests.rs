@@ -93,6 +93,7 @@ fn documented_levels_are_the_required_ones() {
         for (method, operation) in methods.as_object().unwrap() {
             let required = match required_level(&method.to_ascii_uppercase().parse().unwrap(), &concrete(path)) {
                 Level::Public => "public",
+                Level::AnyToken => "any",
                 Level::ReadOnly => "read-only",
                 Level::WriteOnly => "write-only",
                 Level::ReadWrite => "read-write",

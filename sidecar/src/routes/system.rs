@@ -135,7 +135,7 @@ pub async fn me(context: Context, headers: HeaderMap) -> Response {
     for (role, method, path, levels) in ROLES {
         if let Ok(identity) = app.auth.authorize(&method, path, &headers).await {
             let (role, levels) = if identity.service.is_some() { ("service", &[][..]) } else { (role, levels) };
-            let why_not = if !app.config.auth.jwt_enabled {
+            let why_not = if !app.config.auth.is_on() {
                 Some("Approving needs authentication, because the approval of a plan names the person.")
             } else if !identity.may_change || identity.service.is_some() {
                 Some("Approving needs the role read-write.")
@@ -152,7 +152,7 @@ pub async fn me(context: Context, headers: HeaderMap) -> Response {
                 "role": role,
                 "clusters": [],
                 "standalone": true,
-                "authentication": if app.config.auth.jwt_enabled { "on" } else { "off" },
+                "authentication": if app.config.auth.is_on() { "on" } else { "off" },
                 "tenant": app.config.tenancy_header.then_some(context.caller.tenant.0),
                 "levels": levels,
                 "approve": why_not.is_none(),

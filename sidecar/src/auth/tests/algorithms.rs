@@ -24,7 +24,7 @@ async fn each_setting_accepts_only_its_algorithms() {
         ("auto", "", &[HS256, HS384, HS512]),
     ];
     for (setting, public, accepted) in settings {
-        let auth = with_secret(&["--jwt-algorithm", setting, "--jwt-public-key", public]);
+        let auth = with_any_origin(&["--jwt-secret", SECRET, "--jwt-algorithm", setting, "--jwt-public-key", public]);
         for algorithm in ALL {
             let good = accepted.contains(&algorithm);
             let expected = if good { alice() } else { refused(401, "Unsupported token algorithm") };
@@ -43,12 +43,12 @@ fn confused(public: &str) -> String {
 #[tokio::test]
 async fn public_key_is_not_accepted_as_hmac_secret() {
     for (setting, public) in [("RS256", RSA_PUBLIC), ("auto", RSA_PUBLIC), ("EdDSA", ED_PUBLIC), ("auto", ED_PUBLIC)] {
-        let auth = auth(&["--jwt-algorithm", setting, "--jwt-public-key", public]);
+        let auth = with_any_origin(&["--jwt-algorithm", setting, "--jwt-public-key", public]);
         for form in [public, public.trim()] {
             assert_eq!(push(&auth, &confused(form)).await, refused(401, "Unsupported token algorithm"), "{setting}");
         }
     }
-    let both = with_secret(&["--jwt-algorithm", "auto", "--jwt-public-key", RSA_PUBLIC]);
+    let both = with_any_origin(&["--jwt-secret", SECRET, "--jwt-algorithm", "auto", "--jwt-public-key", RSA_PUBLIC]);
     assert_eq!(push(&both, &confused(RSA_PUBLIC)).await, refused(401, "Invalid token signature"));
 }
 
@@ -66,6 +66,6 @@ async fn algorithm_none_is_refused() {
 #[tokio::test]
 async fn pem_may_have_escaped_line_ends() {
     let line = RSA_PUBLIC.trim().replace('\n', "\\n");
-    let auth = auth(&["--jwt-algorithm", "RS256", "--jwt-public-key", &line]);
+    let auth = with_any_origin(&["--jwt-algorithm", "RS256", "--jwt-public-key", &line]);
     assert_eq!(push(&auth, &signed(RS256, None, &admin())).await, alice());
 }

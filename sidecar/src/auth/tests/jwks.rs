@@ -51,7 +51,7 @@ impl Publisher {
     }
 
     fn auth(&self, options: &[&str]) -> Auth {
-        auth(&[&["--jwt-algorithm", "auto", "--jwt-jwks-url", &self.url], options].concat())
+        with_any_origin(&[&["--jwt-algorithm", "auto", "--jwt-jwks-url", &self.url], options].concat())
     }
 
     async fn asked_more_often_than(&self, times: usize) {
@@ -187,4 +187,19 @@ async fn keys_for_other_uses_and_algorithms_are_ignored() {
     let head = Header { kid: Some("secret".to_owned()), ..Header::default() };
     let confused = jsonwebtoken::encode(&head, &admin(), &EncodingKey::from_secret(b"secret").unwrap()).unwrap();
     assert_eq!(push(&auth, &confused).await, refused(401, "Unsupported token algorithm"));
+}
+
+#[tokio::test]
+async fn a_key_verifies_only_if_its_operations_allow_it() {
+    for (operations, expected) in [
+        (json!(["verify"]), alice()),
+        (json!(["sign", "verify"]), alice()),
+        (json!([]), alice()),
+        (json!(["encrypt"]), refused(401, "Unknown key ID")),
+        (json!("encrypt"), refused(401, "Unknown key ID")),
+    ] {
+        let mut key = renamed("k");
+        key["key_ops"] = operations.clone();
+        assert_eq!(push(&Publisher::new(&[key]).await.auth(&[]), &rsa(Some("k"))).await, expected, "{operations}");
+    }
 }

@@ -35,6 +35,11 @@ fn auth(options: &[&str]) -> Auth {
     Auth::new(&config(options)).unwrap()
 }
 
+/// Accepts every issuer and audience, for tests of keys.
+fn with_any_origin(options: &[&str]) -> Auth {
+    auth(&[&["--jwt-issuer", "*", "--jwt-audience", "*"], options].concat())
+}
+
 fn with_secret(options: &[&str]) -> Auth {
     auth(&[&["--jwt-secret", SECRET], options].concat())
 }

@@ -1,6 +1,6 @@
 //! Tests the access right needed for each HTTP route of the sidecar and of the broker Queen MQ.
 
-use crate::auth::Level::{self, Admin, Public, ReadOnly, ReadWrite, WriteOnly};
+use crate::auth::Level::{self, Admin, AnyToken, Public, ReadOnly, ReadWrite, WriteOnly};
 use crate::auth::required_level;
 use axum::http::Method;
 use serde_json::Value;
@@ -48,6 +48,7 @@ pub fn routes() -> Vec<(String, String, Level)> {
         for (method, operation) in methods.as_object().unwrap() {
             let level = match operation["x-level"].as_str() {
                 Some("public") => Public,
+                Some("any") => AnyToken,
                 Some("read-only") => ReadOnly,
                 Some("write-only") => WriteOnly,
                 Some("read-write") => ReadWrite,

@@ -8,12 +8,12 @@ fn problem(options: &[&str]) -> String {
 }
 
 #[test]
-fn defaults_equal_those_of_queen_mq() {
+fn defaults_equal_those_of_queen_mq_but_protect_the_metrics() {
     let config = CommandLine::try_parse_from(["queen"]).unwrap().auth;
-    assert!(!config.jwt_enabled);
+    assert!(!config.is_on());
     assert_eq!(config.jwt_algorithm, crate::auth::config::AcceptedAlgorithms::Hs256);
     assert_eq!((config.jwt_jwks_refresh_interval, config.jwt_jwks_timeout_ms, config.jwt_clock_skew), (3600, 5000, 30));
-    assert_eq!(config.jwt_skip_paths, ["/health", "/metrics/prometheus", "/metrics", "/"]);
+    assert_eq!(config.jwt_skip_paths, ["/health", "/"]);
     assert_eq!((&*config.jwt_roles_claim, &*config.jwt_roles_array_claim), ("role", "roles"));
     let names: Vec<_> = config.role_names().unwrap().into_iter().map(|(_, name)| name).collect();
     assert_eq!(names, ["admin", "read-write", "read-only", "write-only"]);
@@ -34,6 +34,14 @@ fn missing_key_is_refused() {
     ] {
         assert!(problem(options).contains("there is no key"), "{options:?}: {}", problem(options));
     }
+}
+
+#[test]
+fn a_secret_needs_32_bytes_besides_its_outer_spaces() {
+    for secret in ["x".repeat(31), format!("{:40}", "abc"), " ".repeat(40)] {
+        assert!(problem(&["--jwt-secret", &secret]).starts_with("JWT_SECRET has fewer than 32 bytes"), "{secret:?}");
+    }
+    auth(&["--jwt-secret", &"x".repeat(32)]);
 }
 
 #[test]

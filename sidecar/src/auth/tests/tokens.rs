@@ -135,8 +135,19 @@ async fn audience_must_be_or_contain_the_setting() {
         assert_eq!(push(&auth, &with(other.clone())).await, refused(401, "Invalid token audience"), "{other}");
     }
     assert_eq!(push(&auth, &token(&admin())).await, refused(401, "Invalid token audience"));
-    // Without `--jwt-audience`, the sidecar does not check the claim `aud`.
-    assert_eq!(push(&with_secret(&[]), &with(json!("other"))).await, alice());
+}
+
+#[tokio::test]
+async fn without_the_setting_a_token_must_name_no_audience() {
+    let auth = with_secret(&[]);
+    let with = |aud: &Value| token(&json!({ "sub": "alice", "role": "admin", "aud": aud }));
+    for none in [json!(null), json!(""), json!([])] {
+        assert_eq!(push(&auth, &with(&none)).await, alice(), "{none}");
+    }
+    for other in [json!("wiki"), json!(["", "wiki"]), json!("*")] {
+        let problem = push(&auth, &with(&other)).await.unwrap_err();
+        assert!(problem.status == 401 && problem.body.to_string().contains("JWT_AUDIENCE"), "{other}");
+    }
 }
 
 #[tokio::test]
@@ -176,13 +187,17 @@ async fn token_of_a_public_or_skipped_path_is_ignored() {
 }
 
 #[tokio::test]
-async fn protected_metrics_need_a_token() {
-    let headers = HeaderMap::new();
+async fn metrics_need_a_valid_token_but_no_role() {
+    let auth = with_secret(&[]);
+    let with = |claims: Value| HeaderMap::from_iter([(header::AUTHORIZATION, token(&claims).parse().unwrap())]);
     for path in ["/metrics", "/metrics/prometheus"] {
-        let open = with_secret(&[]).authorize(&Method::GET, path, &headers).await;
-        assert_eq!(open, Ok(Identity::default()), "{path}");
-        let protected = with_secret(&["--jwt-protect-metrics", "true"]).authorize(&Method::GET, path, &headers).await;
-        assert_eq!(protected, refused(401, "Authentication required"), "{path}");
+        for (headers, expected) in [
+            (HeaderMap::new(), refused(401, "Authentication required")),
+            (with(json!({ "exp": 1 })), refused(401, "Token has expired")),
+            (with(json!({})), Ok(Identity::default())),
+        ] {
+            assert_eq!(auth.authorize(&Method::GET, path, &headers).await, expected, "{path}");
+        }
     }
 }
 
@@ -231,11 +246,11 @@ async fn secret_counts_with_and_without_its_outer_spaces() {
         let key = EncodingKey::from_secret(secret.as_bytes()).unwrap();
         jsonwebtoken::encode(&Header::default(), &admin(), &key).unwrap()
     };
-    let auth = auth(&["--jwt-secret", "\u{feff}a secret "]);
-    for secret in ["\u{feff}a secret ", "a secret ", "a secret"] {
-        assert_eq!(push(&auth, &signed_with(secret)).await, alice(), "{secret:?}");
+    let auth = auth(&["--jwt-secret", &format!("\u{feff}{SECRET} ")]);
+    for secret in [format!("\u{feff}{SECRET} "), format!("{SECRET} "), SECRET.to_owned()] {
+        assert_eq!(push(&auth, &signed_with(&secret)).await, alice(), "{secret:?}");
     }
-    for secret in ["asecret", "a secret  ", " "] {
-        assert_eq!(push(&auth, &signed_with(secret)).await, refused(401, "Invalid token signature"), "{secret:?}");
+    for secret in [SECRET.replace(' ', ""), format!("{SECRET}  "), " ".to_owned()] {
+        assert_eq!(push(&auth, &signed_with(&secret)).await, refused(401, "Invalid token signature"), "{secret:?}");
     }
 }
