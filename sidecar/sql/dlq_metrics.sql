@@ -90,7 +90,7 @@ series(name, labels, value) AS MATERIALIZED (
               FROM queen.queues
              WHERE options ->> 'deadLetterPayload' IN ('redact', 'encrypt') AND dead_letters > 0
              LIMIT 100) q
-     CROSS JOIN LATERAL (SELECT count(*) FILTER (WHERE l.redaction = 'none'
+     CROSS JOIN LATERAL (SELECT count(*) FILTER (WHERE l.redaction IN ('none', 'masked')
                                                     OR q.mode = 'encrypt' AND l.redaction = 'redacted') AS n
                            FROM queen.dlq_list_v2(q.queue, max_rows => 100, redacted => true) l) d
      UNION ALL

@@ -4,6 +4,7 @@ use crate::api::arguments;
 use crate::broker::produce::message::new_id;
 use crate::broker::produce::push::check_size;
 use crate::broker::rights;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption::{self, Opener};
 use crate::broker::storage::partitions::partition_of;
 use crate::error::{ErrorKind, Result, error};
@@ -77,9 +78,11 @@ fn distinct_names(names: Vec<Option<&str>>) -> Result<Vec<String>> {
 
 fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
     let (mut rows, opener) = (call.rows(), Opener::new());
+    let masking = Masking::for_caller();
     for t in traces {
-        let data =
+        let mut data =
             if t.is_encrypted { opener.open_for_list(t.data.as_bytes(), true).0 } else { t.data.as_str().into() };
+        masking.apply(&mut data);
         rows.put(&[
             t.id.into(),
             Value::Text(&t.queue),

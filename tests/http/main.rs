@@ -83,6 +83,7 @@ mod unknown_outcome;
 mod vectors;
 mod vectors_operate;
 mod versions;
+mod viewers;
 
 use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Sidecar, Value};

@@ -16,5 +16,4 @@ SELECT queen.nack(lease_id, transaction_id, failure(), delay => '1 hour', traceb
 SELECT queen.record_trace(partition_id, transaction_id, data()::json, trace_names => '{n}') FROM queen.messages('q');
 SELECT queen.dlq_note('q', consumer_group, fingerprint, 'ask for 4111111111111111') FROM queen.dlq();
 SELECT queen.dlq_request_discard(cause => 'obsolete', note => 'of 4111111111111111', filter => '{"queue": "q", "payload": "$.password == \"hunter2\""}');
-SELECT queen.dlq_plan('of 4111111111111111', 'change 1', filter => '{"queue": "q", "payload": "$.card == 4111111111111111"}',
-                      repair => (data() || '{"order": 8}')::json);
+SELECT queen.dlq_plan('of 4111111111111111', 'change 1', ARRAY[id], repair => (data() || '{"order": 8}')::json) FROM queen.dlq();

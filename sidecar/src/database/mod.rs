@@ -64,12 +64,14 @@ const MAX_UNRESERVED_BYTES: usize = 1 << 20;
 /// A connection is closed after a query result of more bytes than this, to release the connection's memory.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
-/// Sets the transaction's tenant, and the caller's name for the audit log. Turns off JIT compilation, which costs more
-/// than it saves. Makes new queues deliver each partition in order, for compatibility with the broker Queen MQ.
+/// Sets the transaction's tenant, the caller's name for the audit log, and the masking for viewers. Turns off JIT
+/// compilation, which costs more than it saves. Makes new queues deliver each partition in order, for compatibility
+/// with the broker Queen MQ.
 const SETTINGS: Statement = "SELECT set_config('jit', 'off', true), \
           set_config('queen.default_parallel', 'none', true), \
           CASE WHEN $1 <> '' THEN set_config('queen.tenant', $1, true) END, \
-          CASE WHEN $2 <> '' THEN set_config('queen.actor', $2, true) END";
+          CASE WHEN $2 <> '' THEN set_config('queen.actor', $2, true) END, \
+          CASE WHEN $3 THEN set_config('queen.mask_secrets', 'on', true) END";
 
 /// An SQL statement that returns a single `text` value, or no row.
 pub type Statement = &'static str;
@@ -325,11 +327,11 @@ impl Database {
             };
             // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
             let tenant = (call.scope.tenant != Tenant::default()).then(|| call.scope.tenant.0.to_string());
-            let settings: [Param<'_>; 2] = [&tenant, &call.actor];
+            let settings: [Param<'_>; 3] = [&tenant, &call.actor, &call.scope.is_viewer];
             if let Some(service) = &call.scope.service {
                 return Box::pin(self.execute_as(service, connection, &settings, &query, call)).await;
             }
-            if tenant.is_none() && call.kind == CallKind::Frequent {
+            if tenant.is_none() && !call.scope.is_viewer && call.kind == CallKind::Frequent {
                 let row = query.run(connection, call.params);
                 return if connection.has_ordinary_defaults() {
                     Ok(row.await?)

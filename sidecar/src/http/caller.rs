@@ -17,6 +17,8 @@ pub struct Caller {
     pub subject: Option<String>,
     /// Whether the client may see payloads that are otherwise redacted or encrypted.
     pub may_change: bool,
+    /// Whether the client reads with a token that may only read.
+    pub is_viewer: bool,
     /// Whether the client may change the queue options that control retention and the approval of dead-letter replays.
     pub may_govern: bool,
     pub client: Client,
@@ -27,6 +29,6 @@ pub struct Caller {
 
 impl Caller {
     pub fn scope(&self) -> Scope {
-        Scope { tenant: self.tenant, service: self.service.clone() }
+        Scope { tenant: self.tenant, service: self.service.clone(), is_viewer: self.is_viewer }
     }
 }

@@ -121,7 +121,7 @@ impl Buffer {
                 let (number, value) = entry?;
                 let (tenant, count, array) = value.value();
                 let service = services.get(number.value())?.map(|role| role.value().into());
-                let scope = Scope { tenant: Tenant(Uuid::from_u128(tenant)), service };
+                let scope = Scope { service, ..Tenant(Uuid::from_u128(tenant)).into() };
                 (messages, bytes) = (messages + count as usize, bytes + array.len());
                 let is_full = messages > MAX_MESSAGES_PER_CALL || bytes > MAX_BYTES_PER_CALL;
                 if pushes.first().is_some_and(|first| is_full || first.scope.tenant != scope.tenant) {

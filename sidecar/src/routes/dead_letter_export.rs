@@ -48,7 +48,7 @@ impl Download {
     async fn next_page(&mut self) -> Result<Bytes, CallError> {
         let Context { app, caller, .. } = &self.context;
         let params = self.export.params();
-        let call = Call::new(CallKind::Expensive, caller.tenant, Export::STATEMENT, &params);
+        let call = Call::new(CallKind::Expensive, caller.scope(), Export::STATEMENT, &params);
         let page = app.database.call_with(Call { actor: caller.subject.as_deref(), ..call }).await?;
         let permit = app.response_memory.reserve(page.len(), Instant::now() + MEMORY_WAIT_TIMEOUT).await?;
         Ok(Arc::new(permit).hold(self.export.advance(page)))

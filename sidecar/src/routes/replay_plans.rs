@@ -45,7 +45,7 @@ pub async fn records(context: Context, Path(id): Path<String>) -> HandlerResult 
 pub async fn repair(context: Context, Path(id): Path<String>) -> HandlerResult {
     // The audit log may need the caller's name, which plain queries do not pass.
     let params: [Param<'_>; 2] = [&plan_id(&id)?, &context.is_redacted()?];
-    let call = Call::new(CallKind::Expensive, context.caller.tenant, PLAN_REPAIR, &params);
+    let call = Call::new(CallKind::Expensive, context.caller.scope(), PLAN_REPAIR, &params);
     let found = context.app.database.call_with(Call { actor: context.caller.subject.as_deref(), ..call }).await?;
     if found.is_empty() {
         return Err(Problem::new(StatusCode::NOT_FOUND, "this replay plan is not for a repair"));

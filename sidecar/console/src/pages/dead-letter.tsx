@@ -15,6 +15,7 @@ import { Traceback } from "../parts/traceback.tsx"
 import { reasonsOf } from "./audit.tsx"
 
 const PROTECTION: Record<string, string> = {
+    masked: "Secrets are masked, because you may only read. A replay sends the whole message.",
     redacted: "Only allowed fields were stored. A replay sends the original message from the queue.",
     encrypted: "Stored encrypted, shown redacted. A replay sends the whole message.",
 }
