@@ -1,13 +1,16 @@
 //! Checks arguments that several SQL functions have in common, such as the queue and the consumer group.
 
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
 use crate::pg::calls::privilege;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::groups::subscription::QUEUE_MODE;
 use crate::tables::queues::queue::{self, Queue};
-use queen_core::names;
+use pgrx::pg_sys::Datum;
 use queen_core::types::{Micros, TenantId};
+use queen_core::{limits, names};
 
 /// Maximum duration of a lease: seven days, in seconds.
 const MAX_LEASE_SECONDS: i32 = 7 * 24 * 3600;
@@ -70,4 +73,18 @@ pub fn tenant_unless_all(all_tenants: Option<bool>) -> Result<Option<TenantId>> 
         }
         _ => settings::tenant().map(Some),
     }
+}
+
+arguments! {
+    pub struct SizeArguments<'a> {
+        argument: &'a str,
+        bytes: Option<i32>,
+        elements: Option<i32>,
+    }
+}
+
+pub fn check_size(_: &Call, args: SizeArguments<'_>) -> Result<Datum> {
+    limits::check_argument_size(args.argument, not_negative(args.bytes, "bytes", 0)? as usize)?;
+    limits::check_element_count(args.argument, not_negative(args.elements, "elements", 0)? as usize)?;
+    Ok(Datum::null())
 }

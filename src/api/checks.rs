@@ -4,7 +4,7 @@ use crate::api::arguments::tenant_unless_all;
 use crate::broker::produce::cron;
 use crate::broker::storage::encryption;
 use crate::error::Result;
-use crate::pg::calls::function_arguments::{NoArguments, arguments};
+use crate::pg::calls::function_arguments::{NoArguments, Stored, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -71,13 +71,13 @@ pub fn check_note(_: &Call, args: CheckNoteArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct KeepsHistoryArguments<'a> {
-        options: &'a str,
+        options: Stored<&'a str>,
     }
 }
 
 pub fn keeps_history(call: &Call, args: KeepsHistoryArguments<'_>) -> Result<Datum> {
-    let options = QueueOptions::from_stored(args.options)?;
-    Ok(call.value(Value::Bool(Setup::from_stored(args.options, &options).keeps_history(&options))))
+    let options = QueueOptions::from_stored(args.options.0)?;
+    Ok(call.value(Value::Bool(Setup::from_stored(args.options.0, &options).keeps_history(&options))))
 }
 
 arguments! {
@@ -92,11 +92,11 @@ pub fn plain_name(call: &Call, args: PlainNameArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct SamePersonArguments<'a> {
-        one: &'a str,
-        other: &'a str,
+        one: Stored<&'a str>,
+        other: Stored<&'a str>,
     }
 }
 
 pub fn is_same_person(call: &Call, args: SamePersonArguments<'_>) -> Result<Datum> {
-    Ok(call.value(Value::Bool(actor_name::is_same_person(args.one, args.other))))
+    Ok(call.value(Value::Bool(actor_name::is_same_person(args.one.0, args.other.0))))
 }

@@ -8,7 +8,7 @@ use crate::broker::dead_letters::replay::Destination;
 use crate::broker::rights::{caller, operate};
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Json, Jsonb, arguments};
+use crate::pg::calls::function_arguments::{Json, Jsonb, Stored, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -127,7 +127,7 @@ pub fn dlq_move_all(call: &Call, args: DlqMoveAllArguments<'_>) -> Result<Datum>
 
 arguments! {
     pub struct OvertakenArguments {
-        ids: Vec<DeadLetterId>,
+        ids: Stored<Vec<DeadLetterId>>,
         in_all_partitions: bool,
     }
 }
@@ -135,7 +135,7 @@ arguments! {
 pub fn dlq_overtaken(call: &Call, (args, to): (OvertakenArguments, DestinationArguments<'_>)) -> Result<Datum> {
     let to = Destination { queue: to.to_queue, partition: to.to_partition, ..Destination::ORIGINAL };
     let scope = if args.in_all_partitions { Scope::All } else { Scope::Keys };
-    let checked = order::check(settings::tenant()?, dead_letter_place::of(&args.ids), to, scope)?;
+    let checked = order::check(settings::tenant()?, dead_letter_place::of(&args.ids.0), to, scope)?;
     let mut rows = call.rows();
     for (id, later) in checked.overtaken {
         rows.put(&[id.into(), Value::Int8(later)]);

@@ -9,7 +9,7 @@ use crate::broker::inspect::tail;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
-use crate::pg::calls::json_path::{JsonCondition, JsonPath};
+use crate::pg::calls::json_path::{Document, JsonCondition, JsonPath};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -67,7 +67,7 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
     let status = args.status.map(parse_status).transpose()?;
     let (condition, reader) = (JsonCondition::new(args.condition), ContentReader::new(args.redacted, None)?);
     let (mut found, mut searched, mut last_time, mut next) = (Vec::new(), 0, None, None);
-    let mut has_skipped = false;
+    let (mut has_skipped, mut refusal) = (false, None);
     browse::newest_first(&Tables::default(), settings::tenant()?, &filter, |message| {
         searched += 1;
         last_time = Some(message.segment.created_at);
@@ -75,8 +75,14 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         let content = reader.read(message);
         has_skipped |= content.is_encrypted;
         let has_status = status.is_none_or(|status| status == message.status);
-        if has_status && !content.is_encrypted && condition.matches(&content.payload) {
-            found.push((message.partition.id, message.offset));
+        if has_status && !content.is_encrypted {
+            match condition.matches(&content.payload) {
+                Ok(matches) => found.extend(matches.then_some((message.partition.id, message.offset))),
+                Err(error) => {
+                    refusal = Some(error);
+                    return ControlFlow::Break(());
+                }
+            }
         }
         if found.len() < max_rows && Instant::now() < deadline {
             return ControlFlow::Continue(());
@@ -84,12 +90,24 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         next = Some(message.page_cursor());
         ControlFlow::Break(())
     })?;
+    refusal.map_or(Ok(()), Err)?;
     if has_skipped {
         // Invalid keys must not look like a search without matches.
         crate::broker::storage::encryption::required_keys()?;
     }
     let [ids, offsets] = address_columns(&found);
     Ok(call.row(&[ids, offsets, Value::Int8(searched), Value::opt_time(last_time), Value::opt_text(next.as_deref())]))
+}
+
+arguments! {
+    pub struct MatchArguments {
+        payload: Document,
+        path: JsonPath,
+    }
+}
+
+pub fn payload_matches(call: &Call, args: MatchArguments) -> Result<Datum> {
+    Ok(call.value(Value::Bool(args.payload.fulfils(args.path)?)))
 }
 
 arguments! {

@@ -2,6 +2,7 @@
 //! names are in [`crate::names`]. `docs/reference/options.md` states all of them.
 
 use crate::error::{Error, ErrorKind};
+use std::time::Duration;
 
 /// Maximum length of a note, reason, remediation, filter, actor or producer, in characters.
 pub const MAX_NOTE_CHARS: usize = 65_536;
@@ -17,6 +18,61 @@ pub const MAX_NESTING: usize = 1_000_000;
 pub const MAX_SEARCHED_NESTING: usize = 4000;
 /// Maximum number of queues that one call creates or waits for, and of the names of one trace.
 pub const MAX_NAMES_PER_CALL: usize = 10_000;
+/// Maximum number of elements in an array argument, and of the messages, acknowledgments or operations of one call.
+pub const MAX_ELEMENTS: usize = 1_000_000;
+/// Maximum size of a text or JSON argument, unless [`max_argument_bytes`] allows more.
+pub const MAX_ARGUMENT_BYTES: usize = 1 << 20;
+/// Maximum size of an argument that has an entry for each lease of a worker, or for each waiting pop of a sidecar.
+const MAX_REPORT_BYTES: usize = 8 << 20;
+
+/// Returns the limit of the arguments with this name, in all SQL functions. With `None`, their readers limit them.
+fn max_argument_bytes(argument: &str) -> Option<usize> {
+    match argument {
+        // The content of messages, and lists with it.
+        "payload" | "headers" | "data" | "repair" | "items" | "operations" => None,
+        // A consumer's report is cut, because a refusal would leave its message unsettled.
+        "error" | "reason" | "job" | "traceback" | "result" | "failure" | "acknowledgments" | "acks" | "requests" => {
+            None
+        }
+        // `check_note` gives the exact limit.
+        "note" => None,
+        "details" | "watches" => Some(MAX_REPORT_BYTES),
+        _ => Some(MAX_ARGUMENT_BYTES),
+    }
+}
+
+/// Checks the size of a text or JSON argument of a SQL function, before anything parses or copies it.
+pub fn check_argument_size(argument: &str, bytes: usize) -> Result<(), Error> {
+    match max_argument_bytes(argument) {
+        Some(limit) if bytes > limit => {
+            let message = format!("{argument} has {bytes} bytes, the limit is {limit}");
+            Err(Error::new(ErrorKind::LimitExceeded, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A list has more than [`MAX_ELEMENTS`] elements.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0} has more than {MAX_ELEMENTS} elements; send them in several calls")]
+pub struct TooManyElements(String);
+
+impl From<TooManyElements> for Error {
+    fn from(error: TooManyElements) -> Self {
+        Self::new(ErrorKind::LimitExceeded, error.to_string())
+    }
+}
+
+/// Checks the number of elements of an array, or of a list in JSON.
+pub fn check_element_count(list: &str, count: usize) -> Result<(), TooManyElements> {
+    if count <= MAX_ELEMENTS { Ok(()) } else { Err(TooManyElements(list.to_owned())) }
+}
+
+/// Returns the memory in bytes, and the time, that a JSON path may use on a jsonb of this size. A path that visits each value
+/// once needs less than half of either.
+pub fn json_path_budget(jsonb_bytes: usize) -> (usize, Duration) {
+    ((32 << 20) + 50 * jsonb_bytes, Duration::from_secs(2 + jsonb_bytes as u64 / 100_000))
+}
 
 /// Checks the length of a text that is stored once. `argument` names it in the error.
 pub fn check_note(argument: &str, note: &str) -> Result<(), Error> {
@@ -123,6 +179,10 @@ mod tests {
         assert!(limits.contains(&format!(" {MAX_SEARCHED_NESTING} levels")));
         let query = include_str!("../../../sql/functions/internal/dlq_matches.sql");
         assert!(query.contains(&format!("{{{MAX_SEARCHED_NESTING}}}")));
+        assert!(limits.contains(&format!(" {MAX_ELEMENTS} elements")));
+        for limit in [MAX_ARGUMENT_BYTES, MAX_REPORT_BYTES, json_path_budget(0).0] {
+            assert!(limits.contains(&format!("| {} MiB", limit >> 20)), "{limit}");
+        }
         assert!(limits.contains(&format!("| headers | {} MiB", MAX_HEADERS_BYTES >> 20)));
     }
 }

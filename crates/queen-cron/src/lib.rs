@@ -9,6 +9,9 @@ use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
+/// Maximum length of an expression with its zone, in characters. One that lists every value of each field has about 400.
+const MAX_CHARS: usize = 1000;
+
 /// Why a text is no schedule.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -23,6 +26,9 @@ pub enum Error {
     /// No time zone has this name.
     #[error("unknown time zone \"{0}\"")]
     Zone(String),
+    /// The text is not read at all.
+    #[error("a cron expression must have at most {MAX_CHARS} characters")]
+    TooLong,
 }
 
 /// The times of a schedule.
@@ -42,6 +48,9 @@ impl Cron {
     /// # Errors
     /// Names the expression or the zone.
     pub fn parse(text: &str) -> Result<Self, Error> {
+        if text.chars().nth(MAX_CHARS).is_some() {
+            return Err(Error::TooLong);
+        }
         let words: Vec<_> = text.split_whitespace().collect();
         let first_zone = words.first().and_then(|word| word.strip_prefix("CRON_TZ=").or(word.strip_prefix("TZ=")));
         if let Some(zone) = first_zone {
@@ -66,7 +75,7 @@ impl Cron {
         }
     }
 
-    /// Like [`Self::parse`], for the two parts.
+    /// Like [`Self::parse`], for the two parts. They may have any length, as those of a stored schedule do.
     pub fn new(fields: &str, zone_name: &str) -> Result<Self, Error> {
         if fields.split_whitespace().count() > 5 {
             return Err(invalid(fields, "it has more than five fields, but there are none for seconds or years"));

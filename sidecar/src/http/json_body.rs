@@ -239,19 +239,21 @@ pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
     if list.len() <= 2 * MAX_ELEMENTS {
         return Ok(());
     }
-    // A vector of `IgnoredAny` needs no memory for its elements.
-    let length = |list: &str| serde_json::from_str::<Vec<IgnoredAny>>(list).map_or(0, |elements| elements.len());
-    let mut count = length(list);
+    let mut count = payload::count_elements(list);
     if name == "operations" && count <= MAX_ELEMENTS {
         let operations: Vec<&RawValue> = serde_json::from_str(list).unwrap_or_default();
         let items =
             operations.iter().filter_map(|operation| payload::read_object(operation.get(), &["items"]).ok()?[0]);
-        count += items.map(length).sum::<usize>();
+        count += items.map(payload::count_elements).sum::<usize>();
     }
     if count <= MAX_ELEMENTS {
         return Ok(());
     }
-    Err(Problem::bad_body(format!("{name} has more than {MAX_ELEMENTS} elements; send them in several requests")))
+    Err(too_many(name))
+}
+
+pub fn too_many(list: &str) -> Problem {
+    Problem::bad_body(format!("{list} has more than {MAX_ELEMENTS} elements; send them in several requests"))
 }
 
 #[cfg(test)]

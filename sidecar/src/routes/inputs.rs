@@ -221,6 +221,10 @@ impl Context {
 
     /// Reads the member `ids` of a body.
     pub fn ids(&self, raw: Option<&str>) -> Result<Option<Vec<Uuid>>, Problem> {
+        // The ids may also come as lists in a list, or in one text. No id has a comma.
+        if raw.is_some_and(|raw| raw.matches(',').nth(json_body::MAX_ELEMENTS - 1).is_some()) {
+            return Err(json_body::too_many("ids"));
+        }
         let ids = raw.map(id::read_json_list).transpose().map_err(|error| Problem::bad_body(error.message))?;
         if ids.iter().flatten().any(Option::is_none) {
             self.caller.remarks.warn("a null in ids selects nothing");

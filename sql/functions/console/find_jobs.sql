@@ -8,7 +8,7 @@
 --         - schedules: {"queue", "name"}.
 --         - failures: {"queue", "group", "fingerprint", "jobType", "error", "count"}. Only the newest error of the first 200
 --           rows of queen.dlq_failures_v2 is searched.
--- Errors: None.
+-- Errors: 22023 (search has more than 1000 characters).
 -- Example: SELECT queen.find_jobs('timeout');
 -- Tables: Those of list_jobs and dlq_failures_v2.
 -- Locks: The call never waits for a lock.
@@ -22,9 +22,14 @@ CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
     AS $$
 DECLARE
     me     constant uuid := queen.current_tenant();
-    needle constant text := nullif(lower(btrim(search)), '');
-    id     constant uuid := substring(translate(btrim(needle, '"''{}'), '-', '') FROM '^[0-9a-f]{32}$');
+    needle text;
+    id     uuid;
 BEGIN
+    IF length(search) > 1000 THEN
+        RAISE EXCEPTION 'search must have at most 1000 characters' USING ERRCODE = '22023';
+    END IF;
+    needle := nullif(lower(btrim(search)), '');
+    id := substring(translate(btrim(needle, '"''{}'), '-', '') FROM '^[0-9a-f]{32}$');
     RETURN json_build_object(
         'scheduled', (
             -- Visit each queue with timers once, because the key is only a part of the index.

@@ -15,14 +15,16 @@ CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
     SET search_path = pg_catalog, pg_temp
     SET jit = off
     AS $$
+    SELECT queen.check_size('prefix', octet_length($1));
+    -- No name has more than 255 characters, so the rest of a prefix need not be converted for each of them.
     WITH own AS MATERIALIZED (SELECT q.qid, q.name FROM queen.queue q WHERE q.tenant = queen.current_tenant())
     SELECT json_build_object(
                'queues', (SELECT coalesce(json_agg(f.name ORDER BY f.name), '[]')
-                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower($1))
+                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower(left($1, 256)))
                                    ORDER BY q.name LIMIT $2) f),
                'groups', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'group', f.name) ORDER BY f.name, f.queue), '[]')
                             FROM (SELECT q.name AS queue, s.name FROM own q JOIN queen.subscription s ON s.qid = q.qid
-                                   WHERE starts_with(lower(s.name), lower($1)) ORDER BY s.name, q.name LIMIT $2) f),
+                                   WHERE starts_with(lower(s.name), lower(left($1, 256))) ORDER BY s.name, q.name LIMIT $2) f),
                'partitions', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'partition', f.name, 'partitionId', f.partition_id)
                                                        ORDER BY f.name, f.queue), '[]')
                                 FROM (SELECT q.name AS queue, p.name, p.partition_id

@@ -45,6 +45,8 @@ DECLARE
         -- The counts of a queue without groups have the negative key of the queue.
         SELECT (-q.qid)::text FROM queen.queue q WHERE q.tenant = me AND q.name = $1 AND $2 IS NULL) END;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2));
     RETURN (
         -- Choose the rows before reading their counts, because these are long.
         WITH chosen AS MATERIALIZED (

@@ -41,6 +41,8 @@ DECLARE
     oldest  bigint;
     offsets bigint[];
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('partition', octet_length($2));
     IF $4 NOT BETWEEN 0 AND 200 THEN
         RAISE EXCEPTION 'max_rows must be between 0 and 200, got %', $4 USING ERRCODE = '22023';
     END IF;

@@ -45,6 +45,11 @@ DECLARE
     this   queen.queue;
     result json;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2)),
+            queen.check_size('sort', octet_length($3)),
+            queen.check_size('prefix', octet_length($4)),
+            queen.check_size('after', octet_length($5));
     SELECT q.* INTO this FROM queen.queue q WHERE q.tenant = me AND q.name = $1;
     IF NOT FOUND THEN
         RAISE EXCEPTION 'there is no queue "%"', left($1, 64) USING ERRCODE = 'QN013';

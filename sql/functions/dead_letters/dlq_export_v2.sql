@@ -65,6 +65,9 @@ DECLARE
     bytes    bigint := 0;
     is_full  boolean := false;
 BEGIN
+    IF greatest(length(job), length(error)) > 65536 THEN
+        RAISE EXCEPTION 'job and error must have at most 65536 characters' USING ERRCODE = '22023';
+    END IF;
     page_cursor := after;
     LOOP
         in_batch := 0;

@@ -21,6 +21,9 @@ CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text
 DECLARE
     me constant uuid := queen.current_tenant();
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2)),
+            queen.check_size('fingerprint', octet_length($3));
     IF note IS NULL THEN
         RAISE EXCEPTION 'note must not be NULL' USING ERRCODE = '22023';
     END IF;

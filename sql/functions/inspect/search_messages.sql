@@ -9,13 +9,14 @@
 --   status     Search only messages with this status, as in queen.messages.
 --   after      Continue a search: the value of next from the previous call, or the page_cursor of a message.
 --   max_rows   Stop after this many matching messages.
---   max_ms     Stop after this many milliseconds.
+--   max_ms     Stop after this many milliseconds. The limit applies between messages, so a slow condition can exceed it.
 --   redacted   If true, search the payloads as queen.messages returns them with redacted => true.
 -- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
 --         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
 --         next is NULL if the search has reached the last message.
 -- Errors: 22023 (condition never reads the payload and is neither true nor false; unknown status, invalid after, or
---         negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+--         negative max_rows or max_ms; condition has more than two **, or exceeds another limit of a JSON path);
+--         QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.

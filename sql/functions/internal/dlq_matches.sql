@@ -13,7 +13,7 @@
 -- Test: SELECT queen.dlq_matches(NULL, NULL, NULL, NULL);
 CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
     RETURNS boolean
-    LANGUAGE sql STABLE
+    LANGUAGE sql STABLE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     AS $$
     SELECT coalesce(($2 IS NULL OR $1.job = $2) AND ($3 IS NULL OR strpos(lower($1.error), lower($3)) > 0) AND CASE
@@ -21,7 +21,7 @@ CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text
                -- On a deeper payload, the path could exhaust the stack.
                WHEN octet_length($1.payload_text) > 8000
                 AND jsonb_path_exists($1.payload, 'strict $.**{4000} ? (@.type() == "array" || @.type() == "object")') THEN false
-               ELSE jsonb_path_query_first($1.payload, $4, silent => true) NOT IN ('false', 'null') END, false)
+               ELSE queen.payload_matches($1.payload, $4) END, false)
 $$;
 
 REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) FROM PUBLIC;

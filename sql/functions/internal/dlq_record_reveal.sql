@@ -12,6 +12,7 @@ CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
     LANGUAGE sql VOLATILE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     AS $$
+    SELECT queen.check_size('ids', elements => cardinality($1));
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     SELECT r.tenant, queen.actor(), 'payload_revealed', r.queue,
            jsonb_build_object('reason', 'export', 'records', count(*), 'firstFailedAt', min(r.failed_at), 'lastFailedAt', max(r.failed_at))

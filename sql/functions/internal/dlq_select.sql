@@ -35,6 +35,8 @@ DECLARE
     since timestamptz;
     until timestamptz;
 BEGIN
+    PERFORM queen.check_size('ids', elements => cardinality(ids)), queen.check_size('filter', pg_column_size(filter)),
+            queen.check_note('filter', filter::text);
     IF (ids IS NULL) = (filter IS NULL) THEN
         RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
     END IF;
@@ -106,9 +108,7 @@ BEGIN
            AND (filter ->> 'blocking' IS NULL OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.
            AND CASE WHEN path IS NULL THEN true
-                    ELSE coalesce(jsonb_path_query_first(
-                                      (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
-                                  NOT IN ('false', 'null'), false) END
+                    ELSE queen.payload_matches((queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path) END
          -- Only the filter by overtaken needs all dead letters that match the other keys.
          LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END),
     placed AS (

@@ -21,9 +21,13 @@ CREATE FUNCTION queen.help(name text DEFAULT NULL)
     AS $$
 #variable_conflict use_column
 DECLARE
-    word constant text := lower(regexp_replace(btrim(coalesce($1, '')), '^queen[.]|[(].*$', '', 'g'));
+    word text;
     item record;
 BEGIN
+    IF length($1) > 1000 THEN
+        RAISE EXCEPTION 'name must have at most 1000 characters' USING ERRCODE = '22023';
+    END IF;
+    word := lower(regexp_replace(btrim(coalesce($1, '')), '^queen[.]|[(].*$', '', 'g'));
     FOR item IN
         SELECT p.oid, p.proname, p.prokind, p.proargnames, p.proargmodes, p.proacl, p.proowner,
                coalesce(p.proallargtypes, p.proargtypes::oid[]) AS types, obj_description(p.oid, 'pg_proc') AS comment,

@@ -23,6 +23,7 @@ CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NUL
 DECLARE
     canary int;
 BEGIN
+    PERFORM queen.check_size('with_state', octet_length(with_state));
     SELECT p.canary INTO canary FROM queen.replay_plan p
      WHERE p.plan_id = dlq_plan_records.plan_id AND p.tenant = queen.current_tenant();
     IF NOT FOUND THEN

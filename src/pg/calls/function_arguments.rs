@@ -6,6 +6,7 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};
+use crate::pg::calls::argument_limits::Limit;
 use crate::pg::values::datum::{Bigint, Value, bytes_of, id_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
@@ -112,11 +113,13 @@ impl<'a, T: ArgumentType<'a>> Argument<'a> for Option<T> {
     const REQUIRED: bool = false;
 
     #[inline]
-    fn read(_: &str, values: &mut ArgumentValues<'a>) -> Result<Self> {
+    fn read(name: &str, values: &mut ArgumentValues<'a>) -> Result<Self> {
         match values.next() {
             // SAFETY: a test ensures that the argument's SQL type matches `T`, and arguments live until the SQL
             // function returns.
-            Some(argument) if !argument.isnull => unsafe { T::from_datum(argument.value) }.map(Some),
+            Some(argument) if !argument.isnull => {
+                unsafe { T::from_datum(T::LIMIT.check(name, argument.value)?) }.map(Some)
+            }
             // Treat a missing argument as NULL, because the function's SQL declaration may have fewer arguments until
             // `ALTER EXTENSION UPDATE` has run.
             _ => Ok(None),
@@ -142,10 +145,22 @@ pub fn null_argument(name: &str) -> Error {
 pub trait ArgumentType<'a>: Sized {
     /// The name of the SQL type, as `format_type` writes it.
     const SQL_NAME: &'static str;
+    const LIMIT: Limit = Limit::None;
 
     /// # Safety
     /// `datum` must be a value of the SQL type `Self::SQL_NAME`, and live as long as `'a`.
     unsafe fn from_datum(datum: Datum) -> Result<Self>;
+}
+
+/// An argument of an internal function that comes from queen's tables, and so must be accepted at any size.
+pub struct Stored<T>(pub T);
+
+impl<'a, T: ArgumentType<'a>> ArgumentType<'a> for Stored<T> {
+    const SQL_NAME: &'static str = T::SQL_NAME;
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller has the same duties.
+        unsafe { T::from_datum(datum) }.map(Stored)
+    }
 }
 
 impl ArgumentType<'_> for bool {
@@ -187,6 +202,7 @@ impl<'a> ArgumentType<'a> for &'a [u8] {
 
 impl<'a> ArgumentType<'a> for &'a str {
     const SQL_NAME: &'static str = "text";
+    const LIMIT: Limit = Limit::Bytes;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is a text.
         utf8(unsafe { bytes_of(datum) })
@@ -210,6 +226,7 @@ pub struct Json<'a>(pub &'a str);
 
 impl<'a> ArgumentType<'a> for Json<'a> {
     const SQL_NAME: &'static str = "json";
+    const LIMIT: Limit = Limit::Bytes;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is a json, which PostgreSQL stores like a text.
         unsafe { <&str>::from_datum(datum) }.map(Json)
@@ -221,6 +238,7 @@ pub struct Jsonb<'a>(pub &'a str);
 
 impl<'a> ArgumentType<'a> for Jsonb<'a> {
     const SQL_NAME: &'static str = "jsonb";
+    const LIMIT: Limit = Limit::Bytes;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is a jsonb. Its text stays valid until the SQL function call ends.
         utf8(unsafe { jsonb::text_of(datum) }).map(Jsonb)
@@ -265,6 +283,7 @@ impl ArgumentType<'_> for Interval {
 /// Reads a `uuid[]` argument, skipping its NULL elements.
 impl<Of> ArgumentType<'_> for Vec<Id<Of>> {
     const SQL_NAME: &'static str = "uuid[]";
+    const LIMIT: Limit = Limit::Elements;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
         let ids = unsafe { <Vec<Option<Id<Of>>> as ArgumentType<'_>>::from_datum(datum) }?;
@@ -274,6 +293,7 @@ impl<Of> ArgumentType<'_> for Vec<Id<Of>> {
 
 impl<Of> ArgumentType<'_> for Vec<Option<Id<Of>>> {
     const SQL_NAME: &'static str = "uuid[]";
+    const LIMIT: Limit = Limit::Elements;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
         let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
@@ -284,6 +304,7 @@ impl<Of> ArgumentType<'_> for Vec<Option<Id<Of>>> {
 /// Reads a `bigint[]` argument, skipping its NULL elements.
 impl<T: Bigint> ArgumentType<'_> for Vec<T> {
     const SQL_NAME: &'static str = "bigint[]";
+    const LIMIT: Limit = Limit::Elements;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of bigint.
         let numbers = unsafe { <Vec<Option<i64>> as pgrx::FromDatum>::from_datum(datum, false) };
@@ -293,6 +314,7 @@ impl<T: Bigint> ArgumentType<'_> for Vec<T> {
 
 impl<'a> ArgumentType<'a> for Vec<Option<&'a str>> {
     const SQL_NAME: &'static str = "text[]";
+    const LIMIT: Limit = Limit::Elements;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of text.
         unsafe { elements(datum, pg_sys::TEXTOID) }
@@ -301,6 +323,7 @@ impl<'a> ArgumentType<'a> for Vec<Option<&'a str>> {
 
 impl<'a> ArgumentType<'a> for Vec<Option<Jsonb<'a>>> {
     const SQL_NAME: &'static str = "jsonb[]";
+    const LIMIT: Limit = Limit::Elements;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of jsonb.
         unsafe { elements(datum, pg_sys::JSONBOID) }

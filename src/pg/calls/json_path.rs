@@ -1,13 +1,16 @@
 //! Evaluates PostgreSQL's JSON paths.
 #![allow(unsafe_code)]
 
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::calls::argument_limits::Limit;
 use crate::pg::calls::function_arguments::{ArgumentType, Jsonb};
 use crate::pg::calls::spi;
+use crate::pg::process::budget;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::values::datum::Value;
 use pgrx::datum::DatumWithOid;
 use pgrx::pg_sys::{self, Datum};
+use queen_core::limits;
 
 /// A SQL function's argument of the type `jsonpath`.
 #[derive(Clone, Copy)]
@@ -15,6 +18,7 @@ pub struct JsonPath(Datum);
 
 impl ArgumentType<'_> for JsonPath {
     const SQL_NAME: &'static str = "jsonpath";
+    const LIMIT: Limit = Limit::Bytes;
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         Ok(JsonPath(datum))
     }
@@ -36,22 +40,54 @@ impl JsonCondition {
         JsonCondition { path, memory: TemporaryContext::new() }
     }
 
-    /// Returns whether a document fulfils this JSON path condition, or `false` if it cannot be converted to jsonb
-    /// or is nested too deeply.
-    pub fn matches(&self, json: &str) -> bool {
-        if !queen_core::limits::is_searchable(json) {
-            return false;
+    /// Like [`Document::fulfils`], but `false` if the text cannot be converted to jsonb or is nested too deeply.
+    pub fn matches(&self, json: &str) -> Result<bool> {
+        if !limits::is_searchable(json) {
+            return Ok(false);
         }
-        self.memory.run(|| {
-            let Some(json) = Value::Jsonb(json).datum() else { return false };
-            let arguments = [Some(json), Some(self.path.0), Value::Jsonb("{}").datum(), Value::Bool(true).datum()];
+        self.memory.run(|| Value::Jsonb(json).datum().map_or(Ok(false), |json| Document(json).fulfils(self.path)))
+    }
+}
+
+/// A SQL function's argument of the type `jsonb`, which is not converted to text.
+#[derive(Clone, Copy)]
+pub struct Document(Datum);
+
+impl ArgumentType<'_> for Document {
+    const SQL_NAME: &'static str = "jsonb";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        Ok(Document(datum))
+    }
+}
+
+impl Document {
+    /// Returns whether the path's first result exists, and is neither false nor null.
+    ///
+    /// # Errors
+    /// PostgreSQL collects all results of each operand, and a short path can multiply them without end. So this returns
+    /// `InvalidArgument` once the path has used up its budget.
+    pub fn fulfils(self, path: JsonPath) -> Result<bool> {
+        // SAFETY: the datum is a jsonb.
+        let (max_bytes, max_time) = limits::json_path_budget(unsafe { pg_sys::toast_raw_datum_size(self.0) });
+        let holds = TemporaryContext::new().run(|| {
+            let arguments = [Some(self.0), Some(path.0), Value::Jsonb("{}").datum(), Value::Bool(true).datum()];
             // SAFETY: `jsonb_path_query_first_tz` gets the types that it expects (jsonb, jsonpath, jsonb, boolean), and
             // its jsonb result is read before the temporary memory context is reset.
-            unsafe {
-                pgrx::direct_function_call_as_datum(pg_sys::jsonb_path_query_first_tz, &arguments).is_some_and(
-                    |first| Jsonb::from_datum(first).is_ok_and(|text| !["false", "null"].contains(&text.0)),
-                )
-            }
+            let first = budget::within(max_bytes, max_time, || unsafe {
+                pgrx::direct_function_call_as_datum(pg_sys::jsonb_path_query_first_tz, &arguments)
+            })?;
+            // SAFETY: as above.
+            let text = first.and_then(|first| unsafe { Jsonb::from_datum(first) }.ok());
+            Some(text.is_some_and(|text| !["false", "null"].contains(&text.0)))
+        });
+        holds.ok_or_else(|| {
+            // The sidecar passes on no hints, so the advice is in the message.
+            let message = format!(
+                "the payload filter needs more than {} MiB or {} seconds for one payload; name its fields in place of ** and *",
+                max_bytes >> 20,
+                max_time.as_secs()
+            );
+            error(ErrorKind::InvalidArgument, message)
         })
     }
 }

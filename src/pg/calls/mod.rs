@@ -1,5 +1,6 @@
 //! Calls from SQL into Rust, and from Rust into SQL or a background worker.
 
+mod argument_limits;
 pub mod citus;
 pub mod cursor_openers;
 pub mod function_arguments;

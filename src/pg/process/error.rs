@@ -8,6 +8,7 @@ use pgrx::{PgLogLevel, PgSqlErrorCode, pg_sys};
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::fmt::Arguments;
 use std::panic::{Location, UnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 // pgrx's reports support only the standard SQLSTATEs.
 unsafe extern "C-unwind" {
@@ -78,6 +79,16 @@ fn unwind(report: ErrorReport) -> ! {
 pub(in crate::pg) fn catch<T>(work: impl FnOnce() -> T + UnwindSafe) -> Option<T> {
     pgrx::PgTryBuilder::new(|| Some(work()))
         .catch_others(|cause| if interrupts::have_caused(&cause) { cause.rethrow() } else { None })
+        .execute()
+}
+
+/// Returns `None` if `work` is cancelled while `is_own` is set. Nothing is rolled back, so the caller must raise an error.
+pub(super) fn catch_own_cancel<T>(is_own: &AtomicBool, work: impl FnOnce() -> T + UnwindSafe) -> Option<T> {
+    pgrx::PgTryBuilder::new(|| Some(work()))
+        .catch_when(
+            PgSqlErrorCode::ERRCODE_QUERY_CANCELED,
+            |cause| if is_own.load(SeqCst) { None } else { cause.rethrow() },
+        )
         .execute()
 }
 

@@ -1,5 +1,6 @@
 //! This process: its clock, settings, errors, memory and sleeps.
 
+pub(super) mod budget;
 pub mod cached_file;
 pub mod client;
 pub mod clock;

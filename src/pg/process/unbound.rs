@@ -20,7 +20,10 @@ macro_rules! guarded {
 guarded! {
     fn AtPrepare_Notify();
     fn GetDatabasePath(database: Oid, tablespace: Oid) -> *mut c_char;
+    fn RegisterTimeout(id: c_int, handler: extern "C" fn()) -> c_int;
     fn RelationTruncate(relation: Relation, blocks: BlockNumber);
+    fn disable_timeout(id: c_int, keeps_indicator: bool);
+    fn enable_timeout_every(id: c_int, first: pg_sys::TimestampTz, interval_ms: c_int);
     fn nextval_internal(sequence: Oid, checks_permissions: bool) -> i64;
     fn pq_check_connection() -> bool;
 }

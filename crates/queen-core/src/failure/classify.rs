@@ -14,8 +14,10 @@ pub const MAX_RULES: usize = 32;
 pub const MAX_PATTERN_BYTES: usize = 512;
 /// Maximum length of an error code, in characters.
 pub const MAX_CODE_CHARS: usize = 64;
-/// Maximum memory for a compiled pattern, in bytes.
-const MAX_COMPILED_BYTES: usize = 1 << 20;
+/// Maximum memory for a compiled pattern. `\w` has all letters of Unicode, and so this is enough for about 80 of them.
+const MAX_COMPILED_BYTES: usize = 4 << 20;
+/// Maximum memory for the states that a pattern remembers between matches.
+const MAX_CACHE_BYTES: usize = 1 << 20;
 
 /// The class of a failure, which says whether delivering the message again can help.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -112,8 +114,13 @@ impl Rules {
                     "rule {n}: the code can have at most {MAX_CODE_CHARS} characters: A-Z a-z 0-9 . _ : -"
                 ));
             }
-            let regex = regex(&rule.pattern).ok_or_else(|| {
-                format!("rule {n}: the pattern is not a valid regular expression (RE2, no look-around)")
+            let regex = regex(&rule.pattern).map_err(|error| match error {
+                regex::Error::CompiledTooBig(limit) => format!(
+                    "rule {n}: the compiled pattern exceeds the limit of {} MiB; use smaller counts, or [0-9A-Za-z_] in \
+                     place of \\w, which has all letters of Unicode",
+                    limit >> 20
+                ),
+                _ => format!("rule {n}: the pattern is not a valid regular expression (RE2, no look-around)"),
             })?;
             Ok((regex, rule.class, rule.code.clone()))
         });
@@ -123,7 +130,9 @@ impl Rules {
     /// Compiles the rules of a queue without the limits for new rules. Leaves out a pattern that does not compile, so
     /// that the other rules still apply.
     pub fn from_stored(rules: &[Rule]) -> Self {
-        Self(rules.iter().filter_map(|rule| Some((regex(&rule.pattern)?, rule.class, rule.code.clone()))).collect())
+        Self(
+            rules.iter().filter_map(|rule| Some((regex(&rule.pattern).ok()?, rule.class, rule.code.clone()))).collect(),
+        )
     }
 
     /// Returns the class and the code of the first rule that matches the error text.
@@ -132,8 +141,8 @@ impl Rules {
     }
 }
 
-fn regex(pattern: &str) -> Option<Regex> {
-    RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).dfa_size_limit(MAX_COMPILED_BYTES).build().ok()
+fn regex(pattern: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).dfa_size_limit(MAX_CACHE_BYTES).build()
 }
 
 /// Converts a text to a valid error code, which has at most 64 of the characters `A-Z a-z 0-9 . _ : -`. Replaces all

@@ -26,6 +26,7 @@ impl From<queen_cron::Error> for Error {
                 queen_cron::Error::Zone(shown(&name)),
                 "After the five fields, write a name such as Europe/Berlin, or nothing for UTC.",
             ),
+            queen_cron::Error::TooLong => (error, "Write ranges and steps, such as 0-30/5, in place of long lists."),
         };
         Self::new(ErrorKind::InvalidArgument, error.to_string()).with_hint(hint)
     }
@@ -61,9 +62,9 @@ mod tests {
 
     #[test]
     fn an_error_cuts_a_long_text() {
-        let long = "x".repeat(10_000);
+        let long = "x".repeat(990);
         for text in [format!("{long} * * * *"), format!("@daily {long}")] {
-            assert!(Error::from(Cron::parse(&text).unwrap_err()).message.len() < 1000);
+            assert!(Error::from(Cron::parse(&text).unwrap_err()).message.len() < 400);
         }
     }
 }

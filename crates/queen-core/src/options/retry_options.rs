@@ -107,7 +107,10 @@ pub struct WorkerRetries {
 impl WorkerRetries {
     /// Reads `retryPolicy` of an acknowledgment. Any other form is none, because a client may have its own use for that key.
     pub fn read(json: &str) -> Option<Self> {
-        let policy: serde_json::Value = serde_json::from_str(json).ok()?;
+        // A policy is a few numbers, and parsed JSON takes many times the memory of its text.
+        const MAX_BYTES: usize = 4096;
+        let policy: serde_json::Value =
+            serde_json::from_str(Some(json).filter(|json| json.len() <= MAX_BYTES)?).ok()?;
         let number = |key: &str| Some(policy.get(key)?.as_f64()?.max(0.0));
         // The cast saturates.
         let whole = |key: &str| Some(number(key)?.round() as i32);

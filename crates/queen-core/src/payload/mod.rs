@@ -7,7 +7,7 @@ mod indent;
 pub(crate) mod raw;
 
 pub use indent::indent;
-pub use raw::{NO_PARTITION_NAME, not_null, partition_name, read_checked, read_object, text};
+pub use raw::{NO_PARTITION_NAME, count_elements, not_null, partition_name, read_checked, read_object, text};
 
 use crate::error::{ErrorKind, into_error};
 use serde_json::value::RawValue;
@@ -42,6 +42,9 @@ pub enum PayloadError {
         /// What is wrong with the array, and where.
         problem: String,
     },
+    /// An array is too long.
+    #[error(transparent)]
+    TooMany(#[from] crate::limits::TooManyElements),
     /// A text that must be a JSON object is not one.
     #[error("not a JSON object: {problem}")]
     NotAnObject {
@@ -125,6 +128,7 @@ impl PayloadError {
         match self {
             Self::NotJson { .. } | Self::NoPayload { .. } | Self::Headers { .. } => ErrorKind::InvalidPayload,
             Self::TooLarge { .. } | Self::TimerTooLarge => ErrorKind::PayloadTooLarge,
+            Self::TooMany(_) => ErrorKind::LimitExceeded,
             Self::Timers { .. } => ErrorKind::TimersBadRequest,
             Self::NotAList { .. } | Self::NotAnObject { .. } | Self::Item { .. } | Self::Operations { .. } => {
                 ErrorKind::InvalidItems

@@ -4,12 +4,31 @@
 //! unlike those of serde.
 
 use super::PayloadError;
+use crate::limits;
 use crate::slips::{Misplaced, Slip};
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::fmt;
+
+/// A list is counted when so many of its elements are converted. So an ordinary list is read only once, and one that is too long is
+/// refused before it takes much memory.
+const UNCOUNTED_ELEMENTS: usize = 100_000;
+
+/// Returns the length of a JSON array, without using memory for its elements. Returns 0 for any other text.
+pub fn count_elements(json: &str) -> usize {
+    serde_json::from_str::<Vec<IgnoredAny>>(json).map_or(0, |elements| elements.len())
+}
+
+/// Refuses a JSON array that is too long. Leaves any other fault to its parser.
+pub(crate) fn check_length(json: &str, what: &str) -> Result<(), PayloadError> {
+    // An element and its comma take at least two bytes.
+    if json.len() / 2 > limits::MAX_ELEMENTS {
+        limits::check_element_count(what, count_elements(json))?;
+    }
+    Ok(())
+}
 
 /// Reads a JSON array of objects, and converts each object with `convert`.
 ///
@@ -74,8 +93,16 @@ pub(crate) fn list_with<'a, const N: usize, T>(
     json: &'a str,
     what: &'static str,
     keys: Keys<'_, N>,
-    convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
+    mut convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
 ) -> Result<Vec<T>, PayloadError> {
+    let convert = |index, fields| {
+        if index == UNCOUNTED_ELEMENTS {
+            check_length(json, what)?;
+        }
+        // A list with a syntax error cannot be counted.
+        limits::check_element_count(what, index + 1)?;
+        convert(index, fields)
+    };
     let mut failure = None;
     let mut deserializer = serde_json::Deserializer::from_str(json);
     let list = List { keys, convert, failure: &mut failure };

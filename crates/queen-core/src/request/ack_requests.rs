@@ -1,6 +1,7 @@
 //! Reads several requests with acknowledgments from one JSON array.
 
 use super::acks::{self, AckItem};
+use crate::limits;
 use crate::payload::{PayloadError, raw};
 
 /// One request with acknowledgments.
@@ -20,8 +21,13 @@ const KEYS: [&str; 2] = ["consumerGroup", "acknowledgments"];
 /// Returns [`PayloadError`] if the text is not a valid array of requests. If a request is invalid, the error is
 /// [`PayloadError::Request`] with the index of the request.
 pub fn parse_ack_requests(json: &str) -> Result<Vec<AckRequest>, PayloadError> {
+    let mut total = 0;
     raw::list(json, "requests", &KEYS, |index, fields| {
-        request(index, fields).map_err(|problem| PayloadError::Request { index, problem: Box::new(problem) })
+        let request =
+            request(index, fields).map_err(|problem| PayloadError::Request { index, problem: Box::new(problem) })?;
+        total += request.items.len();
+        limits::check_element_count("acknowledgments", total)?;
+        Ok(request)
     })
 }
 

@@ -4,6 +4,7 @@ use super::acks::{AckItem, parse_acks};
 use super::items::{PUSH_OPTIONS, PushItem};
 use super::timers::{TimerOperation, parse_timers};
 use crate::jobs::outcome::JobResult;
+use crate::limits;
 use crate::payload::{PayloadError, raw};
 use crate::slips::{self, Misplaced};
 use serde_json::value::RawValue;
@@ -72,18 +73,24 @@ pub fn parse_transaction(json: &str) -> Result<TransactionRequest<'_>, PayloadEr
             return Err(PayloadError::Slip { problem });
         }
         let [operations, leases, kv, timers] = fields.map(raw::not_null);
-        let leases = serde_json::from_str(leases.unwrap_or("[]"));
+        let leases = leases.unwrap_or("[]");
+        raw::check_length(leases, "requiredLeases")?;
+        let leases = serde_json::from_str(leases);
         let leases = leases.map_err(|_| no_body("requiredLeases must be an array of strings"))?;
         check_no_kv(kv)?;
         (operations.unwrap_or("[]"), leases, timers.map_or(Ok(Vec::new()), parse_timers)?)
     };
+    raw::check_length(list, "operations")?;
     let elements: Vec<&RawValue> = serde_json::from_str(list).map_err(|error| no_list(raw::unquoted(&error)))?;
-    let operations = elements.iter().enumerate().map(|(index, element)| operation(index, element.get()));
-    let operations = operations.collect::<Result<Vec<_>, _>>()?;
-    if operations.is_empty() && timers.is_empty() {
+    let mut operations = Vec::new();
+    for (index, element) in elements.iter().enumerate() {
+        operations.extend(operation(index, element.get())?);
+        limits::check_element_count("operations", operations.len())?;
+    }
+    if elements.is_empty() && timers.is_empty() {
         return Err(NO_OPERATIONS);
     }
-    Ok(TransactionRequest { operations: operations.into_iter().flatten().collect(), required_leases, timers })
+    Ok(TransactionRequest { operations, required_leases, timers })
 }
 
 fn no_list(problem: String) -> PayloadError {

@@ -85,6 +85,7 @@ pub fn parse_timers(json: &str) -> Result<Vec<TimerOperation<'_>>, PayloadError>
     } else {
         json
     };
+    raw::check_length(list, "the list of timers")?;
     let list: Vec<&RawValue> =
         serde_json::from_str(list).map_err(|_| invalid("the timer operations must be an array of objects"))?;
     if list.len() > MAX_TIMER_OPERATIONS {
