@@ -322,11 +322,11 @@ COMMENT ON COLUMN queen.dead_letter.is_encrypted IS 'Whether the payload is retu
 COMMENT ON COLUMN queen.dead_letter.failure_class IS 'transient, permanent, poison, malformed, expired, policy or unknown. From the consumer, the reason or the queue option deadLetterRules, in this order.';
 COMMENT ON COLUMN queen.dead_letter.error_code IS 'A stable code for the failure, from the same source as the class. Empty if there is none.';
 COMMENT ON COLUMN queen.dead_letter.fingerprint IS 'Hash of the code and the error text without numbers, ids and quoted text. Equal failures have equal fingerprints.';
-COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key.';
+COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key, and if secrets are masked.';
 COMMENT ON COLUMN queen.dead_letter.attempts IS 'How often the message was delivered to the consumer group.';
 COMMENT ON COLUMN queen.dead_letter.retry_policy IS 'The retries of the job, if its worker has reported them, and otherwise the queue''s options at the time of the failure. Pauses are milliseconds, at most 2147483647.';
 COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C Trace Context), or NULL.';
-COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
+COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. masked: stored as pushed, but you are a viewer, and see "[REDACTED]" in place of its secrets. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
 COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
 COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list_v2 as after to get the next page.';
@@ -1419,9 +1419,10 @@ CREATE TABLE queen.trace (
     transaction_hash bigint NOT NULL,      -- hashtextextended(); a transaction id may be longer than an index entry
     consumer_group   text COLLATE "C" NOT NULL,
     event_type       text COLLATE "C" NOT NULL,
-    data             text NOT NULL,        -- JSON, byte for byte
+    data             text NOT NULL,        -- JSON, byte for byte; encrypted if is_encrypted
     names            text[] COLLATE "C" NOT NULL,
-    created_at       timestamptz NOT NULL
+    created_at       timestamptz NOT NULL,
+    is_encrypted     boolean NOT NULL DEFAULT false
 ) USING heap;
 CREATE INDEX trace_address_idx ON queen.trace (partition_id, transaction_hash, id);
 ALTER TABLE queen.trace SET (vacuum_truncate = off);
@@ -4446,13 +4447,14 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 --   status     Search only messages with this status, as in queen.messages.
 --   after      Continue a search: the value of next from the previous call, or the page_cursor of a message.
 --   max_rows   Stop after this many matching messages.
---   max_ms     Stop after this many milliseconds.
+--   max_ms     Stop after this many milliseconds. The limit applies between messages, so a slow condition can exceed it.
 --   redacted   If true, search the payloads as queen.messages returns them with redacted => true.
 -- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
 --         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
 --         next is NULL if the search has reached the last message.
 -- Errors: 22023 (condition never reads the payload and is neither true nor false; unknown status, invalid after, or
---         negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+--         negative max_rows or max_ms; condition has more than two **, or exceeds another limit of a JSON path);
+--         QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
@@ -5893,6 +5895,9 @@ DECLARE
     bytes    bigint := 0;
     is_full  boolean := false;
 BEGIN
+    IF greatest(length(job), length(error)) > 65536 THEN
+        RAISE EXCEPTION 'job and error must have at most 65536 characters' USING ERRCODE = '22023';
+    END IF;
     page_cursor := after;
     LOOP
         in_batch := 0;
@@ -6311,6 +6316,9 @@ CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text
 DECLARE
     me constant uuid := queen.current_tenant();
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2)),
+            queen.check_size('fingerprint', octet_length($3));
     IF note IS NULL THEN
         RAISE EXCEPTION 'note must not be NULL' USING ERRCODE = '22023';
     END IF;
@@ -6912,6 +6920,8 @@ BEGIN
     chosen := coalesce(chosen, '{}');
 
     plan.to_queue := queen.replay_destination(dlq_plan_for.to_queue);
+    PERFORM queen.check_destination(r.queue, plan.to_queue, bool_or(r.is_encrypted))
+       FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c WHERE plan.to_queue IS NOT NULL GROUP BY r.queue;
     checked := CASE WHEN plan.if_overtaken = 'replay' OR plan.if_overtaken = 'refuse' AND dry_run
                     THEN least(cardinality(chosen), 10000) ELSE cardinality(chosen) END;
     SELECT array_agg(o.id), jsonb_build_object(
@@ -7076,6 +7086,7 @@ CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NUL
 DECLARE
     canary int;
 BEGIN
+    PERFORM queen.check_size('with_state', octet_length(with_state));
     SELECT p.canary INTO canary FROM queen.replay_plan p
      WHERE p.plan_id = dlq_plan_records.plan_id AND p.tenant = queen.current_tenant();
     IF NOT FOUND THEN
@@ -7965,9 +7976,13 @@ CREATE FUNCTION queen.help(name text DEFAULT NULL)
     AS $$
 #variable_conflict use_column
 DECLARE
-    word constant text := lower(regexp_replace(btrim(coalesce($1, '')), '^queen[.]|[(].*$', '', 'g'));
+    word text;
     item record;
 BEGIN
+    IF length($1) > 1000 THEN
+        RAISE EXCEPTION 'name must have at most 1000 characters' USING ERRCODE = '22023';
+    END IF;
+    word := lower(regexp_replace(btrim(coalesce($1, '')), '^queen[.]|[(].*$', '', 'g'));
     FOR item IN
         SELECT p.oid, p.proname, p.prokind, p.proargnames, p.proargmodes, p.proacl, p.proowner,
                coalesce(p.proallargtypes, p.proargtypes::oid[]) AS types, obj_description(p.oid, 'pg_proc') AS comment,
@@ -8913,7 +8928,7 @@ REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
 --         - schedules: {"queue", "name"}.
 --         - failures: {"queue", "group", "fingerprint", "jobType", "error", "count"}. Only the newest error of the first 200
 --           rows of queen.dlq_failures_v2 is searched.
--- Errors: None.
+-- Errors: 22023 (search has more than 1000 characters).
 -- Example: SELECT queen.find_jobs('timeout');
 -- Tables: Those of list_jobs and dlq_failures_v2.
 -- Locks: The call never waits for a lock.
@@ -8927,9 +8942,14 @@ CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
     AS $$
 DECLARE
     me     constant uuid := queen.current_tenant();
-    needle constant text := nullif(lower(btrim(search)), '');
-    id     constant uuid := substring(translate(btrim(needle, '"''{}'), '-', '') FROM '^[0-9a-f]{32}$');
+    needle text;
+    id     uuid;
 BEGIN
+    IF length(search) > 1000 THEN
+        RAISE EXCEPTION 'search must have at most 1000 characters' USING ERRCODE = '22023';
+    END IF;
+    needle := nullif(lower(btrim(search)), '');
+    id := substring(translate(btrim(needle, '"''{}'), '-', '') FROM '^[0-9a-f]{32}$');
     RETURN json_build_object(
         'scheduled', (
             -- Visit each queue with timers once, because the key is only a part of the index.
@@ -8988,14 +9008,16 @@ CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
     SET search_path = pg_catalog, pg_temp
     SET jit = off
     AS $$
+    SELECT queen.check_size('prefix', octet_length($1));
+    -- No name has more than 255 characters, so the rest of a prefix need not be converted for each of them.
     WITH own AS MATERIALIZED (SELECT q.qid, q.name FROM queen.queue q WHERE q.tenant = queen.current_tenant())
     SELECT json_build_object(
                'queues', (SELECT coalesce(json_agg(f.name ORDER BY f.name), '[]')
-                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower($1))
+                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower(left($1, 256)))
                                    ORDER BY q.name LIMIT $2) f),
                'groups', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'group', f.name) ORDER BY f.name, f.queue), '[]')
                             FROM (SELECT q.name AS queue, s.name FROM own q JOIN queen.subscription s ON s.qid = q.qid
-                                   WHERE starts_with(lower(s.name), lower($1)) ORDER BY s.name, q.name LIMIT $2) f),
+                                   WHERE starts_with(lower(s.name), lower(left($1, 256))) ORDER BY s.name, q.name LIMIT $2) f),
                'partitions', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'partition', f.name, 'partitionId', f.partition_id)
                                                        ORDER BY f.name, f.queue), '[]')
                                 FROM (SELECT q.name AS queue, p.name, p.partition_id
@@ -9093,6 +9115,8 @@ DECLARE
         -- The counts of a queue without groups have the negative key of the queue.
         SELECT (-q.qid)::text FROM queen.queue q WHERE q.tenant = me AND q.name = $1 AND $2 IS NULL) END;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2));
     RETURN (
         -- Choose the rows before reading their counts, because these are long.
         WITH chosen AS MATERIALIZED (
@@ -9172,6 +9196,8 @@ DECLARE
     oldest  bigint;
     offsets bigint[];
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('partition', octet_length($2));
     IF $4 NOT BETWEEN 0 AND 200 THEN
         RAISE EXCEPTION 'max_rows must be between 0 and 200, got %', $4 USING ERRCODE = '22023';
     END IF;
@@ -9550,6 +9576,11 @@ DECLARE
     this   queen.queue;
     result json;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length($1)),
+            queen.check_size('consumer_group', octet_length($2)),
+            queen.check_size('sort', octet_length($3)),
+            queen.check_size('prefix', octet_length($4)),
+            queen.check_size('after', octet_length($5));
     SELECT q.* INTO this FROM queen.queue q WHERE q.tenant = me AND q.name = $1;
     IF NOT FOUND THEN
         RAISE EXCEPTION 'there is no queue "%"', left($1, 64) USING ERRCODE = 'QN013';
@@ -9896,6 +9927,34 @@ COMMENT ON FUNCTION queen.depths_with_keys() IS
 Example: SELECT queue, consumer_group, late_keys FROM queen.depths_with_keys();';
 REVOKE ALL ON FUNCTION queen.depths_with_keys() FROM PUBLIC;
 
+-- functions/sidecar/dlq_move_json.sql
+
+-- dlq_move_v1 with JSON text as result, for the routes of the Queen MQ API.
+--
+-- As that API prescribes, it also moves an encrypted payload into an existing queue that is not encrypted.
+--
+-- Arguments:
+--   dlq_id        Id of the dead letter.
+--   to_queue      Destination queue. NULL means the original queue.
+--   to_partition  Destination partition. NULL means the original partition.
+-- Result: The same as in queen.dlq_move_v1.
+-- Errors: The same as in queen.dlq_move_v1, except for that destination.
+-- Example: SELECT queen.dlq_move_json(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
+-- Tables: The same as in queen.dlq_move_v1.
+-- Locks: The same as in queen.dlq_move_v1.
+-- Read-only: no
+-- Inherits: dlq_move_v1 since 0.9.0
+-- Test: SELECT queen.dlq_move_json(:id);
+CREATE FUNCTION queen.dlq_move_json(dlq_id uuid, to_queue text DEFAULT NULL, to_partition text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_move_json';
+
+COMMENT ON FUNCTION queen.dlq_move_json(uuid, text, text) IS
+'dlq_move_v1 with JSON text as result, for the routes of the Queen MQ API.
+Example: SELECT queen.dlq_move_json(id) FROM queen.dlq_list_v2(''orders'', max_rows => 1);';
+REVOKE ALL ON FUNCTION queen.dlq_move_json(uuid, text, text) FROM PUBLIC;
+
 -- functions/sidecar/due_json.sql
 
 -- Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
@@ -9927,6 +9986,30 @@ COMMENT ON FUNCTION queen.due_json(text) IS
 'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
 Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
 REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
+
+-- functions/sidecar/encrypted_queues.sql
+
+-- Lists the queues with the option encryptionEnabled, whose pushes the sidecar must not buffer on its disk.
+--
+-- Arguments:
+--   all_tenants  If true, list the queues of all tenants instead of those of the session's tenant. Only for roles that
+--                may set queen.tenant.
+-- Result: One row for each queue.
+-- Errors: 42501 (all_tenants without that right).
+-- Example: SELECT queue FROM queen.encrypted_queues();
+-- Tables: queen.queue (read).
+-- Locks: None.
+-- Read-only: yes
+-- Inherits: push_batch_json since 0.9.0
+CREATE FUNCTION queen.encrypted_queues(all_tenants boolean DEFAULT false)
+    RETURNS TABLE (tenant uuid, queue text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_encrypted_queues';
+
+COMMENT ON FUNCTION queen.encrypted_queues(boolean) IS
+'Lists the queues with the option encryptionEnabled, whose pushes the sidecar must not buffer on its disk.
+Example: SELECT queue FROM queen.encrypted_queues();';
+REVOKE ALL ON FUNCTION queen.encrypted_queues(boolean) FROM PUBLIC;
 
 -- functions/sidecar/limit_to.sql
 
@@ -10397,6 +10480,28 @@ COMMENT ON FUNCTION queen.blocking_dead_letter(bigint, bigint) IS
 Example: SELECT queen.blocking_dead_letter(1, 1);';
 REVOKE ALL ON FUNCTION queen.blocking_dead_letter(bigint, bigint) FROM PUBLIC;
 
+-- functions/internal/check_destination.sql
+
+-- Part of dlq_plan: refuses a replay that would store an encrypted payload as plain text.
+--
+-- Arguments:
+--   from_queue    Queue of the dead letters.
+--   to_queue      Destination of the replay.
+--   is_encrypted  Whether one of the dead letters is stored encrypted.
+-- Errors: 22023 (the destination exists, and is not encrypted).
+-- Example: SELECT queen.check_destination('orders', 'orders.retry', false);
+-- Tables: queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.check_destination(from_queue text, to_queue text, is_encrypted boolean)
+    RETURNS void
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_check_destination';
+
+COMMENT ON FUNCTION queen.check_destination(text, text, boolean) IS
+'Part of dlq_plan: refuses a replay that would store an encrypted payload as plain text.
+Example: SELECT queen.check_destination(''orders'', ''orders.retry'', false);';
+REVOKE ALL ON FUNCTION queen.check_destination(text, text, boolean) FROM PUBLIC;
+
 -- functions/internal/check_note.sql
 
 -- Part of other functions: refuses a note, reason or filter that is too long for the audit log.
@@ -10418,6 +10523,28 @@ COMMENT ON FUNCTION queen.check_note(text, text, bigint) IS
 'Part of other functions: refuses a note, reason or filter that is too long for the audit log.
 Example: SELECT queen.check_note(''reason'', ''warehouse was down'');';
 REVOKE ALL ON FUNCTION queen.check_note(text, text, bigint) FROM PUBLIC;
+
+-- functions/internal/check_size.sql
+
+-- Part of other functions: gives an argument of a function in SQL the limit that it has in the functions in Rust.
+--
+-- Arguments:
+--   argument  Name of the caller's argument.
+--   bytes     The size of a text, or NULL.
+--   elements  The length of an array, or NULL.
+-- Errors: QN019 (too large).
+-- Example: SELECT queen.check_size('queue', octet_length('orders'));
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.check_size(argument text, bytes int DEFAULT NULL, elements int DEFAULT NULL)
+    RETURNS void
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_check_size';
+
+COMMENT ON FUNCTION queen.check_size(text, int, int) IS
+'Part of other functions: gives an argument of a function in SQL the limit that it has in the functions in Rust.
+Example: SELECT queen.check_size(''queue'', octet_length(''orders''));';
+REVOKE ALL ON FUNCTION queen.check_size(text, int, int) FROM PUBLIC;
 
 -- functions/internal/common_error.sql
 
@@ -10813,7 +10940,7 @@ ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
 -- Test: SELECT queen.dlq_matches(NULL, NULL, NULL, NULL);
 CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
     RETURNS boolean
-    LANGUAGE sql STABLE
+    LANGUAGE sql STABLE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     AS $$
     SELECT coalesce(($2 IS NULL OR $1.job = $2) AND ($3 IS NULL OR strpos(lower($1.error), lower($3)) > 0) AND CASE
@@ -10821,7 +10948,7 @@ CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text
                -- On a deeper payload, the path could exhaust the stack.
                WHEN octet_length($1.payload_text) > 8000
                 AND jsonb_path_exists($1.payload, 'strict $.**{4000} ? (@.type() == "array" || @.type() == "object")') THEN false
-               ELSE jsonb_path_query_first($1.payload, $4, silent => true) NOT IN ('false', 'null') END, false)
+               ELSE queen.payload_matches($1.payload, $4) END, false)
 $$;
 
 COMMENT ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) IS
@@ -10896,6 +11023,7 @@ CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
     LANGUAGE sql VOLATILE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     AS $$
+    SELECT queen.check_size('ids', elements => cardinality($1));
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     SELECT r.tenant, queen.actor(), 'payload_revealed', r.queue,
            jsonb_build_object('reason', 'export', 'records', count(*), 'firstFailedAt', min(r.failed_at), 'lastFailedAt', max(r.failed_at))
@@ -10948,6 +11076,8 @@ DECLARE
     since timestamptz;
     until timestamptz;
 BEGIN
+    PERFORM queen.check_size('ids', elements => cardinality(ids)), queen.check_size('filter', pg_column_size(filter)),
+            queen.check_note('filter', filter::text);
     IF (ids IS NULL) = (filter IS NULL) THEN
         RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
     END IF;
@@ -11019,9 +11149,7 @@ BEGIN
            AND (filter ->> 'blocking' IS NULL OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.
            AND CASE WHEN path IS NULL THEN true
-                    ELSE coalesce(jsonb_path_query_first(
-                                      (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
-                                  NOT IN ('false', 'null'), false) END
+                    ELSE queen.payload_matches((queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path) END
          -- Only the filter by overtaken needs all dead letters that match the other keys.
          LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END),
     placed AS (
@@ -12108,7 +12236,8 @@ REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
 --
 -- Arguments:
 --   path  The path as the user has written it.
--- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false).
+-- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false;
+--         it is too long, or has more than two **, more than 20 commas, or an exponent above 999).
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
@@ -12123,11 +12252,27 @@ DECLARE
     -- The path as PostgreSQL prints it, without its texts, keys and variables. A $ that is left stands for the payload.
     skeleton text;
 BEGIN
+    IF length(path) > 65536 THEN
+        RAISE EXCEPTION 'the payload filter must have at most 65536 characters' USING ERRCODE = '22023';
+    END IF;
+    -- PostgreSQL prints every digit of a number. Look for numbers outside of texts and comments.
+    IF regexp_replace(path, E'"(?:[^"\\\\]|\\\\.)*"|/[*](?:[^*]|[*]+[^*/])*[*]+/', ' ', 'g') ~* E'\\m[0-9][0-9_.]*e[+-]?[0-9_]{4}' THEN
+        RAISE EXCEPTION 'an exponent in the payload filter must have at most 3 digits' USING ERRCODE = '22023';
+    END IF;
     skeleton := regexp_replace(path::jsonpath::text, E'^strict |[$]?"([^"\\\\]|\\\\.)*"', '', 'g');
     -- An order number is a valid path, and would select every payload.
     IF strpos(skeleton, '$') = 0 AND skeleton NOT IN ('true', 'false') THEN
         RAISE EXCEPTION 'the payload filter never reads the payload, so it would select all or nothing; compare a field, '
                         'as in $.order == 1040, or all values, as in $.** == "acme"' USING ERRCODE = '22023';
+    END IF;
+    -- Each ** and each list of subscripts multiplies the values, and nothing can interrupt PostgreSQL while it compares two sets.
+    IF regexp_count(skeleton, '[*][*]') > 2 THEN
+        RAISE EXCEPTION 'the payload filter must have at most two **; name the fields, or test several values behind one **, '
+                        'as in exists($.** ? (@ == 1 || @ == 2))' USING ERRCODE = '22023';
+    END IF;
+    IF regexp_count(skeleton, ',') > 20 THEN
+        RAISE EXCEPTION 'the payload filter must have at most 20 commas between subscripts; use a range, as in $.items[0 to 30]'
+              USING ERRCODE = '22023';
     END IF;
     RETURN path::jsonpath;
 EXCEPTION WHEN syntax_error THEN
@@ -12142,6 +12287,27 @@ COMMENT ON FUNCTION queen.payload_filter(text) IS
 'Part of other functions: reads the JSON path by which a filter selects payloads.
 Example: SELECT queen.payload_filter(''$.order == 1040'');';
 REVOKE ALL ON FUNCTION queen.payload_filter(text) FROM PUBLIC;
+
+-- functions/internal/payload_matches.sql
+
+-- Part of other functions: returns whether the first result of a JSON path is neither missing nor false nor null.
+--
+-- Arguments:
+--   payload  The payload.
+--   path     A result of queen.payload_filter.
+-- Errors: 22023 (the path needs too much memory or time for this payload).
+-- Example: SELECT queen.payload_matches('{"order": 1040}', '$.order == 1040');
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.payload_matches(payload jsonb, path jsonpath)
+    RETURNS boolean
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_payload_matches';
+
+COMMENT ON FUNCTION queen.payload_matches(jsonb, jsonpath) IS
+'Part of other functions: returns whether the first result of a JSON path is neither missing nor false nor null.
+Example: SELECT queen.payload_matches(''{"order": 1040}'', ''$.order == 1040'');';
+REVOKE ALL ON FUNCTION queen.payload_matches(jsonb, jsonpath) FROM PUBLIC;
 
 -- functions/internal/plain_name.sql
 
@@ -13563,6 +13729,9 @@ SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f
 SELECT 'results', k.tenant, k.queue, convert_to(k.value, 'UTF8'), k.is_encrypted
   FROM queen.kept_outcome k WHERE k.value IS NOT NULL
  UNION ALL
+SELECT 'trace events', t.tenant, t.queue, convert_to(t.data, 'UTF8'), t.is_encrypted
+  FROM queen.trace t
+ UNION ALL
 SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
   FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
 COMMENT ON VIEW queen.encryptable_value IS 'Part of needed_keys and verify: every stored value that can be encrypted.';
@@ -14686,7 +14855,9 @@ GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths_with_keys() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_json(uuid, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.encrypted_queues(boolean) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.limit_to(text, text[]) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)

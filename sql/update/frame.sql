@@ -106,6 +106,8 @@ FOR attempt IN 1..150 LOOP
 END LOOP;
 PERFORM set_config('lock_timeout', lock_timeout, true);
 
+-- Check again, because the right TRIGGER let a role attach code until the tables were locked.
+@OWNERS@
 -- New objects get the owner of the others.
 PERFORM set_config('role', r.rolname, true) FROM pg_extension e JOIN pg_roles r ON r.oid = e.extowner
  WHERE e.extname = 'queen' AND r.rolsuper;

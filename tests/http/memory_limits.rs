@@ -389,6 +389,9 @@ async fn parsing_a_body_needs_little_more_memory_than_its_text() {
     let keys: String = (0..MIB).map(|n| format!("\"{n:06x}\":0,")).collect();
     let bodies = [
         ("/api/v1/ack/batch", format!("{{\"acknowledgments\":{}}}", list("{}", 5 * MIB))),
+        ("/api/v1/ack/batch", format!("{{\"acknowledgments\":[{{\"retryPolicy\":{zeros}}}]}}")),
+        ("/api/v1/dlq/discard", format!("{{\"cause\":\"a\",\"note\":\"b\",\"ids\":[{}]}}", list("null", 3 * MIB))),
+        ("/api/v1/transaction", format!("{{\"timers\":{zeros}}}")),
         ("/api/v1/push", format!("{{\"items\":{}}}", list("{}", 5 * MIB))),
         ("/api/v1/transaction", format!("{{\"operations\":{}}}", list("{}", 5 * MIB))),
         ("/api/v1/dlq/discard", format!("{{\"ids\":{}}}", list("\"\"", 5 * MIB))),
@@ -425,4 +428,26 @@ async fn body_in_tiny_chunks_needs_little_more_memory_than_its_text() {
     let grown = take_peak(http).saturating_sub(before);
     assert!(grown < 32 * MIB, "{} MiB", grown / MIB);
     http.signal(9);
+}
+
+#[tokio::test]
+async fn costly_filters_and_long_searches_are_refused() {
+    let http = sidecar_with(&[]).await;
+    let nested = format!("{}7{}", "{\"a\":".repeat(4000), "}".repeat(4000));
+    http.post_text("/api/v1/push", &format!("{{\"items\":[{{\"queue\":\"q\",\"payload\":{nested}}}]}}"))
+        .await
+        .expect(201);
+    let file = "SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('q')";
+    http.sql().await.batch_execute(file).await.unwrap();
+    for route in ["messages?payloadChars=10&where", "dlq/list?payload"] {
+        let get = async |path: &str| http.get(&format!("/api/v1/{route}={path}%3D%3D7")).await;
+        let found = get("$.**").await;
+        assert!(found.status == 200 && found.text.contains("\"transactionId\""), "{route}: {:.300}", found.text);
+        for (path, problem) in [("$.**.**.**", "at most two **"), ("$.**.**", "for one payload")] {
+            let error = get(path).await.expect(400)["error"].to_string();
+            assert!(error.contains(problem), "{route}: {error}");
+        }
+    }
+    http.get(&format!("/api/v1/jobs/find?text={}", "x".repeat(1000))).await.expect(200);
+    http.get(&format!("/api/v1/jobs/find?text={}", "x".repeat(1001))).await.expect(400);
 }

@@ -6,6 +6,7 @@ mod help;
 mod hostile;
 mod hostile_arguments;
 mod hostile_payloads;
+mod input_sizes;
 mod jit;
 mod jsonb;
 mod limits;
