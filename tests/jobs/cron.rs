@@ -74,6 +74,17 @@ async fn a_schedule_that_the_database_refuses_stops_the_worker() {
 }
 
 #[tokio::test]
+async fn a_worker_declares_each_schedule_that_sql_accepts() {
+    let db = Database::new().await;
+    let schedules = ["0 22-2 * * *", "0 9 * * FRI-MON", "0 9 * * * UTC+2", "CRON_TZ=Europe/Berlin 0 9 * * *"];
+    let worker = Worker::new().state(Log::default()).handle(log_job);
+    let worker = schedules.into_iter().fold(worker, |worker, cron| worker.cron(cron, cron, || Task { n: 1 }));
+    let running = Running::start(worker, db.pool.clone());
+    db.session.wait_for("SELECT count(*) = 4 FROM queen.schedules").await;
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
     let (db, log) = (Database::new().await, Log::default());
     queen_tests::shared_cluster().create_login("cron_worker", &["queen_consumer", "queen_producer"]);

@@ -47,6 +47,15 @@ impl Error {
         self.code_and_hint().map(|(code, _)| code.to_owned())
     }
 
+    /// Returns whether the broker has refused a schedule, or its job would not arrive as it is.
+    pub(crate) fn is_invalid_schedule(&self) -> bool {
+        match self {
+            Self::Database(error) if error.is::<queen_cron::Error>() => true,
+            Self::Encode(_) => true,
+            _ => self.sqlstate().as_deref() == Some("22023"),
+        }
+    }
+
     /// Returns whether the login lacks a role or a grant.
     pub(crate) fn is_permission_denied(&self) -> bool {
         self.sqlstate().as_deref() == Some("42501")

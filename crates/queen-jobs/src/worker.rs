@@ -255,7 +255,8 @@ impl Worker {
     }
 
     /// Enqueues a job at the times of a cron schedule: five fields or a name such as `@daily`, and a time zone, which is
-    /// UTC by default. However many workers have the entry, there is one job each time.
+    /// UTC by default. However many workers have the entry, there is one job each time. If the database refuses the
+    /// schedule, the worker does not start.
     ///
     /// ```
     /// # use queen_jobs::{Job, JobError, Worker};
@@ -279,13 +280,11 @@ impl Worker {
         schedule: &str,
         job: impl Fn() -> J + Send + Sync + 'static,
     ) -> Self {
-        match CronEntry::new(name.into(), schedule, job) {
-            Ok(entry) if self.cron.iter().any(|one| one.name == entry.name) => {
-                self.mistake.get_or_insert(format!("two cron entries with the name `{}`", entry.name));
-            }
-            Ok(entry) => self.cron.push(entry),
-            Err(mistake) => drop(self.mistake.get_or_insert(mistake)),
+        let entry = CronEntry::new(name.into(), schedule, job);
+        if self.cron.iter().any(|one| one.name == entry.name) {
+            self.mistake.get_or_insert(format!("two cron entries with the name `{}`", entry.name));
         }
+        self.cron.push(entry);
         self
     }
 

@@ -8,14 +8,11 @@ pub(crate) struct Schedule(Cron);
 
 impl Schedule {
     /// Accepts what `queen.keep_schedule` does.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let read = || {
-            let cron = Cron::parse(text)?;
-            cron.check_is_clear()?;
-            cron.next(Timestamp::now().as_second())?;
-            Ok(Self(cron))
-        };
-        read().map_err(|error: queen_cron::Error| error.to_string())
+    pub fn parse(text: &str) -> Result<Self, queen_cron::Error> {
+        let cron = Cron::parse(text)?;
+        cron.check_is_clear()?;
+        cron.next(Timestamp::now().as_second())?;
+        Ok(Self(cron))
     }
 
     pub fn times_after(&self, time: Timestamp) -> impl Iterator<Item = Timestamp> {

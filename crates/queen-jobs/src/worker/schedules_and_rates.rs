@@ -7,7 +7,6 @@
 use super::setup::wait_for_primary;
 use crate::backend::statement::{Claimant, Statement};
 use crate::backend::{Backend, Kept, Rate};
-use crate::common::cron::Schedule;
 use crate::errors::Error;
 use crate::job::Job;
 use crate::producer::enqueue::body;
@@ -52,11 +51,11 @@ impl SchedulesAndRates {
         Ok(first.map(|kept| self.spawn(declarer, Ok(kept))))
     }
 
-    /// Declares a schedule. Fails only if the database refuses the schedule itself.
+    /// Declares a schedule. Fails only if the schedule itself or its job is refused.
     pub async fn add_schedule(&mut self, entry: CronEntry) -> Result<(), Error> {
         let mut declarer = self.declarer(Declaration::Schedule(entry));
         match declarer.call().await {
-            Err(error) if error.sqlstate().as_deref() == Some("22023") => {
+            Err(error) if error.is_invalid_schedule() => {
                 Err(Error::Configuration(format!("{} is refused: {}", declarer.declaration, error.for_log())))
             }
             first => {
@@ -169,24 +168,16 @@ pub(super) struct CronEntry {
 }
 
 impl CronEntry {
-    /// Returns a text about the mistake if `schedule` is not valid.
-    pub fn new<J: Job>(
-        name: String,
-        schedule: &str,
-        job: impl Fn() -> J + Send + Sync + 'static,
-    ) -> Result<Self, String> {
-        Schedule::parse(schedule)
-            .map_err(|problem| format!("the schedule \"{schedule}\" of `{name}` is invalid: {problem}"))?;
-        let (cron, new_body) = (schedule.to_owned(), Box::new(move || body(&job(), None)));
-        Ok(Self {
+    pub fn new<J: Job>(name: String, schedule: &str, job: impl Fn() -> J + Send + Sync + 'static) -> Self {
+        Self {
             name,
             skips_if_unfinished: false,
             queue: J::QUEUE,
             partition: J::PRIORITY.partition(),
-            cron,
-            new_body,
+            cron: schedule.to_owned(),
+            new_body: Box::new(move || body(&job(), None)),
             body: None,
-        })
+        }
     }
 
     pub async fn declare(&mut self, broker: &dyn Backend, claimant: Claimant) -> Result<Kept, Error> {

@@ -67,8 +67,8 @@ impl Connection for &MemoryBackend {
             Statement::Schedule { queue, name, cron, body, partition, skips_if_unfinished: may_be_skipped, .. } => {
                 let (schedule, partition) = (Some(name), partition.map(str::to_owned));
                 let job = Stored { schedule, partition, may_be_skipped, ..self.new_job(queue, body, Duration::ZERO) };
-                let until_run =
-                    self.schedule(&job, &Schedule::parse(&cron).map_err(Error::Configuration)?) as f64 / 1000.0;
+                let times = Schedule::parse(&cron).map_err(|error| Error::Database(error.into()))?;
+                let until_run = self.schedule(&job, &times) as f64 / 1000.0;
                 let again_in = DECLARE_INTERVAL.min(until_run + 1.0);
                 serde_json::json!({"status": "changed", "again_in": again_in, "until_run": until_run}).to_string()
             }
