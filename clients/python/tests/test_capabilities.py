@@ -17,6 +17,8 @@ from queen_jobs.enqueue import Options
 ROOT = Path(__file__).parents[3]
 # The sections that list functions instead of options.
 FUNCTIONS = ("Results and flows", "Exactly once")
+# Declared only so that the compiler's error names the right option.
+ONLY_ERRORS = {"unique"}
 
 # In a process of its own, because Django's settings are global.
 DJANGO = """
@@ -80,10 +82,10 @@ def offered() -> dict[str, dict[str, set[str]]]:
             "TypeScript": found(r'"(\w+)"[],]', "clients/typescript/src/job.ts", '["queue", "name"', "\n"),
         },
         "Enqueue": {
-            "Rust": builders("producer/enqueue.rs", "impl Options {"),
+            "Rust": builders("producer/enqueue.rs", "impl Options {") - ONLY_ERRORS,
             "Python": set(Options.__optional_keys__),
             "Django": set(django["Enqueue"]),
-            "TypeScript": members("producer/enqueue.ts", "EnqueueOptions"),
+            "TypeScript": members("producer/enqueue.ts", "EnqueueOptions") - ONLY_ERRORS,
         },
         "Subscribers": {
             "Rust": builders("subscriber.rs", "impl Subscriber {") - {"worker"},
