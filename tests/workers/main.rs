@@ -373,6 +373,7 @@ fn suite(role: Role) -> Vec<Trial> {
             a_message_that_is_no_job_becomes_a_dead_letter,
             odd_numbers_and_characters_do_not_end_a_worker,
             deep_and_huge_messages_do_not_end_a_worker,
+            a_huge_error_is_cut_in_the_log,
             jobs_and_queues_of_release_0_1_0_work,
         },
         failures::{

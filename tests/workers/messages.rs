@@ -103,6 +103,16 @@ pub async fn deep_and_huge_messages_do_not_end_a_worker(language: Language) {
     check(language, &messages.map(|(id, payload, headers)| (id, payload, headers, Fate::RunsOrDead))).await;
 }
 
+pub async fn a_huge_error_is_cut_in_the_log(language: Language) {
+    let scene = Scene::new(language).await;
+    let mut worker = scene.ready_worker(json!({})).await;
+    scene.push([task("a", &["flood", "done"])]).await;
+    scene.event("done", "a").await;
+    worker.stop().await;
+    let log = worker.log();
+    assert!(log.contains("no rate no rate") && log.len() < 300_000, "{} bytes", log.len());
+}
+
 pub async fn jobs_and_queues_of_release_0_1_0_work(language: Language) {
     let scene = Scene::new(language).await;
     let options = json!({"parallel": "all", "maxDeliveries": 15, "deadLetterTo": ".dead", "deadlines": true});

@@ -131,6 +131,8 @@ async function act(action: string, id: string, context: Context): Promise<unknow
       return report((await withClient(context.firstTime)) ? "first" : "repeated", id, context);
     case "fail":
       throw new RangeError("no rate for €");
+    case "flood":
+      throw new RangeError("no rate ".repeat(1_000_000));
     case "leak":
       throw new Error("postgres://u:hunter2secret@db/x");
     case "sync":

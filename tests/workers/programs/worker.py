@@ -77,6 +77,8 @@ async def act(action: str, id: str) -> None:
             report(f"trace:{get_current_span().get_span_context().trace_id:032x}", id)
         case ["fail"]:
             raise KeyError("no rate for €")
+        case ["flood"]:
+            raise ValueError("no rate " * 1_000_000)
         case ["leak"]:
             raise ValueError("postgres://u:hunter2secret@db/x")
         case ["sync", *cause]:

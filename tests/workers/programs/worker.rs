@@ -132,6 +132,7 @@ impl Run {
                 self.report(if is_first { "first" } else { "repeated" });
             }
             ("fail", _) => Err(std::io::Error::other("no rate for €"))?,
+            ("flood", _) => Err(std::io::Error::other("no rate ".repeat(1_000_000)))?,
             ("leak", _) => Err(std::io::Error::other("postgres://u:hunter2secret@db/x"))?,
             ("sync", _) if SETTINGS.folder.join("gate").exists() => {}
             ("sync", cause) => sync(cause).await.context("could not sync the token")?,

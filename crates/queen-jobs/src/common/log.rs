@@ -15,6 +15,8 @@ use uuid::fmt::Hyphenated;
 /// Phone and card numbers are longer.
 const MAX_KEY_DIGITS: usize = 9;
 const MAX_KEY_LETTERS: usize = 20;
+/// An error can quote a whole file.
+const MAX_TEXT_CHARS: usize = 65_536;
 
 /// Returns whether a key looks like an id: a UUID, or a short number after an optional word, as in `order-7`. Any other key
 /// may be personal data. `vectors/logged_keys.json` holds all libraries to the same answers.
@@ -30,12 +32,12 @@ pub(crate) fn may_show_key(key: &str) -> bool {
         || (key.len() == Hyphenated::LENGTH && Uuid::try_parse(key).is_ok())
 }
 
-/// Writes a text with its control characters and line separators escaped.
+/// Writes the start of a text, with its control characters and line separators escaped.
 pub(crate) struct Escaped<'a>(pub &'a str);
 
 impl Display for Escaped<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|one| match one.is_control() || matches!(one, '\u{2028}' | '\u{2029}') {
+        self.0.chars().take(MAX_TEXT_CHARS).try_for_each(|one| match one.is_control() || matches!(one, '\u{2028}' | '\u{2029}') {
             true => write!(f, "{}", one.escape_default()),
             false => f.write_char(one),
         })

@@ -6,11 +6,16 @@ import os
 import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from traceback import format_exception
 
 logger = logging.getLogger("queen_jobs")
 
 MAX_WARNINGS = 1000
 """After so many different warnings, `warn_once` is silent, because messages could make any number."""
+
+MAX_TEXT = 65_536
+"""The most characters of a text or a traceback in the log, because an error can quote a whole file."""
 
 _ID = re.compile(r"(?:[A-Za-z]{1,20}[-_:])?[0-9]{1,9}|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
 """A UUID, or at most nine digits after an optional word. Longer numbers can be those of phones or cards."""
@@ -34,9 +39,21 @@ if is_starting_child():
     logger.addFilter(lambda _: not is_starting_child())
 
 
+def _cut_traceback(record: logging.LogRecord) -> bool:
+    """Replace an exception whose traceback is too long by the start and the end of that text."""
+    # A user's exception can fail to print itself, and logging catches that only in its handlers.
+    with suppress(Exception):
+        if record.exc_info and len(text := "".join(format_exception(*record.exc_info))) > MAX_TEXT:
+            record.exc_info, record.exc_text = None, f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
+    return True
+
+
+logger.addFilter(_cut_traceback)
+
+
 def printable(text: str) -> str:
-    """Escape control characters, so that the text of a message cannot forge lines of the log."""
-    return re.sub(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]", lambda found: ascii(found[0])[1:-1], text)
+    """Cut a text and escape its control characters, so that a message cannot flood the log or forge its lines."""
+    return re.sub(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]", lambda found: ascii(found[0])[1:-1], text[:MAX_TEXT])
 
 
 def may_log_key(key: str) -> bool:
