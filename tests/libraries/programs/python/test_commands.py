@@ -26,15 +26,12 @@ def started(*arguments):
     assert process.returncode == 0
 
 
-async def test_the_command_converts_and_keeps_jobs_for_a_week_and_a_program_does_not_convert():
-    for program, argument in [
-        (["-m", "queen_jobs", "command_jobs:show"], "datetime.date(2030, 1, 2)"),
-        (["command_jobs.py"], "'2030-01-02'"),
-    ]:
+async def test_the_command_and_a_program_convert_and_keep_jobs_for_a_week():
+    for program in (["-m", "queen_jobs", "command_jobs:show"], ["command_jobs.py"]):
         show.enqueue(db, date(2030, 1, 2))
         with started(*program) as printed:
             await settled("command")
-        assert printed == [f"{argument} __QUEUE_MODE__"]
+        assert printed == ["datetime.date(2030, 1, 2) __QUEUE_MODE__"]
     assert options("command", "completedRetentionSeconds", "deadLetterTo") == [WEEK, ""]
 
 

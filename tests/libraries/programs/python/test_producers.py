@@ -159,7 +159,7 @@ async def test_arguments_are_converted_on_request():
         await run_all(Worker(shipping, convert=by_worker), "typed")
     assert seen[:2] == [values, values]
     assert (seen[2][0], seen[2][2]) == ({"size": "small", "price": "1.10"}, "2030-01-02")
-    shipping.enqueue(db, *values[:2], "no day", None)
+    job("typed", convert=False)(ship).enqueue(db, *values[:2], "no day", None)
     await run_all(Worker(shipping, convert=True, unknown_jobs_wait=0), "typed")
     assert dead_letters("typed") == ["decode_error"]
 
