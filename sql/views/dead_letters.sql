@@ -54,7 +54,8 @@ COMMENT ON COLUMN queen.dlq_classes.pending IS 'Number of dead letters without a
 GRANT SELECT ON queen.dlq_classes TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.discard_requests WITH (security_barrier) AS
-SELECT r.request_id, r.queue, r.records, r.cause, r.note, r.filter, r.requested_by, r.requested_at, r.expires_at, r.ids
+SELECT r.request_id, r.queue, r.records, r.cause, queen.shown_to_caller(to_jsonb(r.note)) #>> '{}' AS note,
+       queen.shown_to_caller(r.filter) AS filter, r.requested_by, r.requested_at, r.expires_at, r.ids
   FROM queen.discard_request r
  WHERE r.tenant = (SELECT queen.current_tenant()) AND r.expires_at > (SELECT clock_timestamp());
 COMMENT ON VIEW queen.discard_requests IS 'Requests of the current tenant to discard dead letters, which wait for a second person.';
@@ -210,9 +211,9 @@ SELECT p.plan_id,
        p.rate,
        p.canary,
        p.needs_approval,
-       p.reason,
-       p.remediation,
-       p.selection,
+       queen.shown_to_caller(to_jsonb(p.reason)) #>> '{}' AS reason,
+       queen.shown_to_caller(to_jsonb(p.remediation)) #>> '{}' AS remediation,
+       queen.shown_to_caller(p.selection) AS selection,
        p.to_queue,
        p.to_partition,
        p.planned_by,

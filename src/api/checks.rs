@@ -2,9 +2,10 @@
 
 use crate::api::arguments::tenant_unless_all;
 use crate::broker::produce::cron;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::storage::encryption;
 use crate::error::Result;
-use crate::pg::calls::function_arguments::{NoArguments, Stored, arguments};
+use crate::pg::calls::function_arguments::{Jsonb, NoArguments, Stored, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -99,4 +100,15 @@ arguments! {
 
 pub fn is_same_person(call: &Call, args: SamePersonArguments<'_>) -> Result<Datum> {
     Ok(call.value(Value::Bool(actor_name::is_same_person(args.one.0, args.other.0))))
+}
+
+arguments! {
+    pub struct ShownArguments<'a> {
+        data: Jsonb<'a>,
+    }
+}
+
+pub fn shown_to_caller(call: &Call, args: ShownArguments<'_>) -> Result<Datum> {
+    let masked = Masking::for_caller().masked_audit_entry(args.data.0);
+    Ok(call.value(Value::Jsonb(masked.as_deref().unwrap_or(args.data.0))))
 }

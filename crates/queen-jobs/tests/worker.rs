@@ -87,7 +87,7 @@ async fn mistakes_in_the_configuration_are_errors() {
     assert!(problem(Worker::new()).await.contains("no handler"));
     for schedule in ["", "* * * *", "0 0 31 2 *", "0 3 * * * Europe/Belin"] {
         let worker = Worker::new().handle(greet).cron("hello", schedule, || Greet { name: "Ada".into() });
-        let error = worker.run_until(MemoryBackend::new(), std::future::pending()).await.unwrap_err();
+        let error = worker.run_until(MemoryBackend::new(), std::future::pending::<()>()).await.unwrap_err();
         assert!(error.to_string().starts_with("the schedule `hello` is refused: "), "{schedule}: {error}");
     }
 }

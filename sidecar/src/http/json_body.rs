@@ -9,7 +9,7 @@ use queen_core::input;
 use queen_core::names;
 use queen_core::payload::{self, PayloadError};
 use queen_core::slips::Misplaced;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;

@@ -88,7 +88,8 @@ BEGIN
                'events', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', e.at, 'action', e.action, 'actor', e.actor, 'planId', e.plan_id, 'dlqId', e.dlq_id,
-                              'reason', coalesce(e.detail ->> 'reason', e.detail ->> 'note')) ORDER BY e.seq), '[]')
+                              'reason', queen.shown_to_caller(to_jsonb(coalesce(e.detail ->> 'reason', e.detail ->> 'note'))))
+                              ORDER BY e.seq), '[]')
                      FROM (SELECT e.* FROM queen.dlq_event e
                             WHERE e.dlq_id = ANY (dead) AND e.tenant = me
                             UNION

@@ -60,7 +60,7 @@ BEGIN
         RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
     END IF;
     RETURN QUERY EXECUTE
-        'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, ' || detail || ', e.login
+        'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, queen.shown_to_caller(' || detail || '), e.login
            FROM ' || entries || ' e
           WHERE e.tenant = $1 AND e.seq > $2'
         || CASE WHEN queue IS NULL THEN '' ELSE ' AND e.queue = $3' END

@@ -168,7 +168,7 @@ BEGIN
            h.filed,
            newest.id, coalesce(q.options::json ->> 'owner', ''), coalesce(q.options::json ->> 'runbook', ''),
            p.failures, p.messages, p.selected || '-' || p.kind,
-           noted.detail ->> 'note', noted.actor, noted.at, newest.job
+           queen.shown_to_caller(noted.detail) ->> 'note', noted.actor, noted.at, newest.job
       FROM page p
       JOIN hour h ON h.kind = p.kind
       LEFT JOIN queen.queue q ON q.tenant = me AND q.name = p.queue

@@ -67,7 +67,7 @@ BEGIN
                  WHERE i.plan_id = p.plan_id AND i.n < p.canary) g;
     END IF;
     counts := queen.replay_canary(p.plan_id, p.canary);
-    RETURN jsonb_build_object(
+    RETURN queen.shown_to_caller(jsonb_build_object(
         'planId', p.plan_id,
         'state', CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END,
         'phase', p.phase, 'planned', p.planned, 'moved', p.moved, 'duplicate', p.duplicate, 'failed', p.failed,
@@ -83,7 +83,7 @@ BEGIN
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
         'pausedGroups', coalesce(paused, '[]'),
         'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END)
-        || queen.replay_audience(p.sources);
+        || queen.replay_audience(p.sources));
 END
 $$;
 
