@@ -26,6 +26,7 @@ mod dead_letters;
 mod discard_requests;
 mod disconnects;
 mod documented_batches;
+mod encrypted_queues;
 mod fresh_names;
 mod generated_clients;
 mod harmless_input;

@@ -84,6 +84,9 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
     let [enabled] = json_body::optional_object(body, &["enabled"]).unwrap_or_default();
     let is_on = enabled.and_then(|enabled| enabled.parse().ok());
     let is_on = is_on.ok_or_else(|| Problem::bad_request("enabled (boolean) is required"))?;
+    if is_on && matches!(switch, Switch::Pushes) {
+        app.maintenance_mode.encrypted_queues.refresh().await;
+    }
     let shared = app.clone();
     let turned = tokio::task::spawn_blocking(move || match is_on {
         true => shared.maintenance_mode.turn_on(switch),
