@@ -73,6 +73,9 @@ async fn merge_keeps_absent_options_null_resets_one_and_replace_resets_all() {
     wanted["ttl"] = json!(1);
     // Clients that do not know the option must not make a parallel queue ordered.
     wanted["parallel"] = json!("all");
+    // A protection ends only in a request that names it.
+    wanted["encryptionEnabled"] = json!(true);
+    wanted["deadLetterPayload"] = json!("redact");
     let body = json!({"queue": q, "mode": "replace", "options": {"ttl": 1, "priority": null}});
     assert_eq!(http.post("/api/v1/configure", &body).await.expect(200)["options"], wanted);
 }

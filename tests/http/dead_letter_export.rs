@@ -76,9 +76,10 @@ async fn an_export_that_fails_midway_says_so() {
 
 #[tokio::test]
 async fn only_those_who_may_replay_export_hidden_values_and_the_audit_log_names_them() {
-    let db = DeadLetterDatabase::create(0, json!({"deadLetterPayload": "encrypt"})).await;
+    let db = DeadLetterDatabase::create(0, json!({})).await;
     let key = format!("ALTER DATABASE {} SET queen.encryption_keys = 'k:{}'", db.database, "1".repeat(64));
     shared_cluster().psql(&db.database, &key);
+    shared_cluster().psql(&db.database, r#"SELECT queen.configure('q', '{"deadLetterPayload": "encrypt"}')"#);
     let http = Sidecar::start_with(shared_cluster(), &db.database, &AUTHENTICATION);
     shared_cluster().psql(&db.database, r#"SELECT queen.push('q', '{"card": "secret"}')"#);
     file_dead_letter(&http.sql().await, "q").await;

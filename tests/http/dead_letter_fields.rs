@@ -85,7 +85,7 @@ async fn a_failed_replay_or_purge_is_a_500_and_keeps_the_dead_letter() {
     assert_eq!((&refused["success"], &refused["dlqRowRemoved"]), (&json!(false), &json!(false)), "{refused}");
 
     sql.batch_execute(
-        "REVOKE ALL ON FUNCTION queen.dlq_move_v1, queen.dlq_purge FROM queen_sidecar, queen_operator, queen_admin",
+        "REVOKE ALL ON FUNCTION queen.dlq_move_json, queen.dlq_purge FROM queen_sidecar, queen_operator, queen_admin",
     )
     .await
     .unwrap();

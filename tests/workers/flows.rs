@@ -25,7 +25,7 @@ const MAINTENANCE_PAUSE: Duration = Duration::from_millis(250);
 /// The queue and the id of a member.
 type Member = (String, String);
 
-fn start(scene: &Scene<'_>, language: &str, lease: u32) -> Worker {
+pub fn start(scene: &Scene<'_>, language: &str, lease: u32) -> Worker {
     let n = PROGRAMS.iter().position(|[name, ..]| *name == language).unwrap();
     let ([_, program, argument], [next, ..]) = (PROGRAMS[n], PROGRAMS[(n + 1) % PROGRAMS.len()]);
     let mut command = Command::new(program);

@@ -4,6 +4,7 @@ mod blocked_keys;
 mod connections;
 mod crashes;
 mod deployments;
+mod encryption;
 mod failures;
 mod flows;
 mod languages;
@@ -233,7 +234,18 @@ fn main() -> ExitCode {
         a_missing_grant_costs_no_new_connection,
         a_missing_role_is_refused_once_for_all_queues,
     }];
+    let encryption = vec![
+        trial(
+            "encryption::a_marker_in_encrypted_queues_is_in_no_table_dump_wal_file_or_log".to_owned(),
+            encryption::a_marker_in_encrypted_queues_is_in_no_table_dump_wal_file_or_log,
+        ),
+        trial(
+            "encryption::a_marker_in_plain_queues_is_found_in_tables_dump_wal_and_files".to_owned(),
+            encryption::a_marker_in_plain_queues_is_found_in_tables_dump_wal_and_files,
+        ),
+    ];
     let all = [
+        encryption,
         network::trials(),
         neighbours::trials(),
         typescript::trials(),

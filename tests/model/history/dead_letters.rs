@@ -72,14 +72,27 @@ impl History {
                 .any(|message| Some(&message.key) == push.key.as_ref())
     }
 
+    /// Sometimes gives a replay another destination. An encrypted payload stays in its queue if the other is plain.
+    fn maybe_redirect(&mut self, push: &mut Push, id: &str) {
+        if !self.random.once_in(3) {
+            return;
+        }
+        let (queue, partition) = (self.random_queue(), self.random_partition());
+        let state = self.state();
+        let encrypts = |queue| state.options(queue).is_on("encryptionEnabled");
+        let query = format!("SELECT id FROM queen.dlq(max_rows => 1000) WHERE id = '{id}' AND stored_encrypted");
+        if encrypts(queue) || !encrypts(push.queue) && self.session().connection.read_rows(&query).is_empty() {
+            push.queue = queue;
+        }
+        push.partition = partition;
+    }
+
     /// Moves or repairs one dead letter.
     pub(super) fn replay_one(&mut self) {
         let pending = self.pending_dead_letters();
         let Some((id, key, dead_letter)) = self.random.any(&pending) else { return };
         let mut push = replay(&id, &dead_letter);
-        if self.random.once_in(3) {
-            (push.queue, push.partition) = (self.random_queue(), self.random_partition());
-        }
+        self.maybe_redirect(&mut push, &id);
         let (target, is_repair) = (format!("'{}', '{}'", push.queue, push.partition), self.random.once_in(3));
         let sql = if is_repair {
             (push.key, push.number) = (None, self.next_number());
@@ -181,9 +194,7 @@ impl History {
         let pending = self.pending_dead_letters();
         let Some((id, key, dead_letter)) = self.random.any(&pending) else { return };
         let mut push = Push { key: None, number: self.next_number(), ..replay(&id, &dead_letter) };
-        if self.random.once_in(3) {
-            (push.queue, push.partition) = (self.random_queue(), self.random_partition());
-        }
+        self.maybe_redirect(&mut push, &id);
         let payload = format!(r#"{{"n": {}}}"#, push.number);
         let connection = self.session().connection.clone();
         connection.read("SET queen.actor = 'ada'");

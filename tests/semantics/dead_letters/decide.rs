@@ -213,6 +213,7 @@ async fn the_audit_log_records_changed_dead_letter_options_with_old_and_new_valu
     set_actor(&db, "bob").await;
     db.run("SELECT queen.configure('q', '{\"deadLetterPayload\": \"redact\", \"redactionAllow\": [\"$.a\"]}')").await;
     db.run("SELECT queen.configure('q', '{}', 'replace')").await;
+    db.run("SELECT queen.configure('q', '{\"deadLetterPayload\": null}')").await;
     // A new queue with an option that differs from the default.
     db.run("SELECT queen.configure('r', '{\"deadLetterTo\": \".dead\"}')").await;
     db.run("SELECT queen.drop_queue('r')").await;
@@ -221,7 +222,8 @@ async fn the_audit_log_records_changed_dead_letter_options_with_old_and_new_valu
         [
             r#"ada|queue_configured|q|{"owner": {"to": "shop", "from": ""}, "requireApproval": {"to": true, "from": false}}"#,
             r#"bob|queue_configured|q|{"redactionAllow": {"to": ["$.a"], "from": []}, "deadLetterPayload": {"to": "redact", "from": "keep"}}"#,
-            r#"bob|queue_configured|q|{"owner": {"to": "", "from": "shop"}, "redactionAllow": {"to": [], "from": ["$.a"]}, "requireApproval": {"to": false, "from": true}, "deadLetterPayload": {"to": "keep", "from": "redact"}}"#,
+            r#"bob|queue_configured|q|{"owner": {"to": "", "from": "shop"}, "redactionAllow": {"to": [], "from": ["$.a"]}, "requireApproval": {"to": false, "from": true}}"#,
+            r#"bob|queue_configured|q|{"deadLetterPayload": {"to": "keep", "from": "redact"}}"#,
             r#"bob|queue_configured|r|{"deadLetterTo": {"to": ".dead", "from": ""}}"#,
             r#"bob|queue_dropped|r|{"deadLetterTo": {"to": "", "from": ".dead"}}"#,
         ]

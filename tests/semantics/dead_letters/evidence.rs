@@ -154,14 +154,21 @@ async fn an_encrypted_dead_letter_is_readable_for_operators_and_redacted_for_vie
 }
 
 #[queen_tests::on_both_engines]
-async fn without_a_key_a_dead_letter_is_redacted_instead_of_encrypted() {
+async fn without_a_key_the_option_encrypt_is_refused_and_a_failing_message_stays_in_its_queue() {
     let db = Db::new().await;
-    db.configure("q", r#"{"deadLetterPayload": "encrypt"}"#).await;
+    let (set_key, encrypt) = (format!("SET queen.encryption_keys = '{KEY}'"), r#"{"deadLetterPayload": "encrypt"}"#);
+    assert_eq!(db.sqlstate(&format!("SELECT queen.configure('q', '{encrypt}')")).await, "QN009");
+    db.run(&set_key).await;
+    db.configure("q", encrypt).await;
+    db.run("RESET queen.encryption_keys").await;
+    db.configure("q", r#"{"leaseTime": 600}"#).await;
     db.run(r#"SELECT queen.push('q', '{"s": "hidden"}', transaction_id => 'a')"#).await;
     let batch = db.pop("'q'").await;
+    assert_eq!(db.sqlstate(&format!("SELECT queen.nack('{}', 'a', status => 'dlq')", batch.lease)).await, "QN010");
+    assert_eq!(db.rows("SELECT kind FROM queen.key_problems()").await, "invalid_keys");
+    db.run(&set_key).await;
     assert_eq!(db.ack(&batch, "a", "dlq").await, "ok released dlq");
-    let stored = db.rows("SELECT payload_text, redaction, is_encrypted FROM queen.dlq()").await;
-    assert_eq!(stored, "{\"s\":\"[REDACTED]\"}|redacted|f");
+    assert_eq!(db.rows("SELECT payload ->> 's', stored_encrypted FROM queen.dlq()").await, "hidden|t");
 }
 
 #[queen_tests::on_both_engines]

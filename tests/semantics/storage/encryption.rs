@@ -3,8 +3,8 @@
 use crate::support::{Batch, Db, messages};
 
 /// Two keys in the format of `queen.encryption_keys`.
-const KEY_ONE: &str = "one:0101010101010101010101010101010101010101010101010101010101010101";
-const KEY_TWO: &str = "two:0202020202020202020202020202020202020202020202020202020202020202";
+pub const KEY_ONE: &str = "one:0101010101010101010101010101010101010101010101010101010101010101";
+pub const KEY_TWO: &str = "two:0202020202020202020202020202020202020202020202020202020202020202";
 
 /// `{"hello":"wörld"}`, encrypted by another implementation with the first key. Only the first 12 of the 16 bytes of
 /// the iv are used.
@@ -17,11 +17,11 @@ const ENVELOPE_OF_INVALID_JSON: &str =
 /// Lets the extension also decrypt payloads that were pushed in encrypted form, imported from another Queen server.
 const DECRYPT_IMPORTS: &str = "SET queen.decrypt_imported_payloads = on";
 
-async fn set_keys(db: &Db, keys: &str) {
+pub async fn set_keys(db: &Db, keys: &str) {
     db.run(&format!("SET queen.encryption_keys = '{keys}'")).await;
 }
 
-async fn configure_encrypted_queue(db: &Db) {
+pub async fn configure_encrypted_queue(db: &Db) {
     set_keys(db, KEY_ONE).await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
 }
@@ -268,13 +268,16 @@ async fn a_move_encrypts_if_the_target_queue_does() {
     configure_encrypted_queue(&db).await;
     set_keys(&db, &format!("{KEY_ONE},{KEY_TWO}")).await;
     db.configure("sealed", r#"{"encryptionEnabled": true}"#).await;
-    for (source, destination) in [("q", "plain"), ("q", "sealed")] {
+    db.configure("plain", "{}").await;
+    // Only the function of Queen MQ's route accepts a plain queue.
+    for (function, destination) in [("dlq_move_json", "plain"), ("dlq_move_v1", "sealed")] {
         set_keys(&db, &format!("{KEY_ONE},{KEY_TWO}")).await;
-        db.run(&format!("SELECT queen.push('{source}', '\"secret\"')")).await;
+        db.run("SELECT queen.push('q', '\"secret\"')").await;
         let id = file_next_message(&db).await;
         // The first key, which encrypts, has changed since the push.
         set_keys(&db, &format!("{KEY_TWO},{KEY_ONE}")).await;
-        assert_eq!(db.rows(&format!("SELECT queen.dlq_move_v1('{id}', '{destination}') ->> 'result'")).await, "moved");
+        let result = db.rows(&format!("SELECT queen.{function}('{id}', '{destination}')::jsonb ->> 'result'")).await;
+        assert_eq!(result, "moved");
     }
     assert_eq!(stored_payloads(&db, "plain").await, "\"secret\"");
     let reencrypted = stored_payloads(&db, "sealed").await;

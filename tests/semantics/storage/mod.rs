@@ -8,6 +8,7 @@ mod encryption;
 mod encryption_keys;
 mod invalid_keys;
 mod key_rotation;
+mod lasting_encryption;
 mod stored_data;
 mod table_changes;
 mod table_shape;

@@ -197,7 +197,8 @@ proptest! {
         prop_assert_eq!(&once.merge(&change, Mode::Merge).unwrap(), &once);
         prop_assert_eq!(&merged(&once.to_json()), &once);
         prop_assert_eq!(&QueueOptions::default_of(Interface::QueenMq).of_pushed_queue("x.y").merge(&once.to_json(), Mode::Merge).unwrap(), &once);
-        prop_assert_eq!(&once.merge("{}", Mode::Replace).unwrap(), &QueueOptions::configured_default());
+        let reset = QueueOptions { encryption_enabled: encrypted, ..QueueOptions::configured_default() };
+        prop_assert_eq!(&once.merge("{}", Mode::Replace).unwrap(), &reset);
     }
 
     #[test]
