@@ -4848,7 +4848,8 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.
 --
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
--- are refused until there is one.
+-- are refused until there is one. Only a call that asks for it ends encryption or redaction, and the mode replace does not:
+-- see docs/reference/options.md#turning-encryption-off.
 --
 -- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
@@ -4856,7 +4857,8 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
 --   mode     merge or replace.
--- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait);
+-- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait); QN009, QN010 (deadLetterPayload
+--         becomes encrypt, and there is no valid encryption key);
 --         QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
 --         (unknown mode); 42501 (a service lacks the right).
 -- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');
@@ -5799,7 +5801,7 @@ BEGIN
         RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
     END IF;
     RETURN QUERY EXECUTE
-        'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, ' || detail || ', e.login
+        'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, queen.shown_to_caller(' || detail || '), e.login
            FROM ' || entries || ' e
           WHERE e.tenant = $1 AND e.seq > $2'
         || CASE WHEN queue IS NULL THEN '' ELSE ' AND e.queue = $3' END
@@ -6118,7 +6120,7 @@ BEGIN
            h.filed,
            newest.id, coalesce(q.options::json ->> 'owner', ''), coalesce(q.options::json ->> 'runbook', ''),
            p.failures, p.messages, p.selected || '-' || p.kind,
-           noted.detail ->> 'note', noted.actor, noted.at, newest.job
+           queen.shown_to_caller(noted.detail) ->> 'note', noted.actor, noted.at, newest.job
       FROM page p
       JOIN hour h ON h.kind = p.kind
       LEFT JOIN queen.queue q ON q.tenant = me AND q.name = p.queue
@@ -6250,6 +6252,9 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) FROM PUBLIC;
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
 -- who gets it: by default only the group that has failed, or else every group. In another queue, every group gets it.
 --
+-- An encrypted payload stays encrypted in another queue: a new one inherits the encryption, and an existing one must have
+-- the option encryptionEnabled.
+--
 -- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
 -- blocks its key is delivered before the newer messages.
@@ -6275,7 +6280,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb, text) FROM PUBLIC;
 --           stays.
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
---         paused or canary_done).
+--         paused or canary_done); 22023 (the payload is encrypted, and to_queue is not).
 -- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
@@ -6425,7 +6430,8 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 -- Result: The same as in queen.dlq_move_v1, with the key partitionId and without warning. The value of result is repaired.
 -- Errors: QN028 (the dead letter is overtaken);
 --         QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
---         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
+--         (blank or too long reason; or the dead letter is encrypted, and to_queue is not);
+--         QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
 --         or the failed group's subscribers ignore the event's type); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
 -- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);
@@ -6770,7 +6776,8 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: {"count", "checked", "sample"}. The sample has up to 5, with the number of newer messages in `later`.
 --           If the result changes nothing, as in a dry run without skip, only the first 10000 dead letters are checked.
--- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
+-- Errors: 22023 (invalid argument; or a dead letter is encrypted, and to_queue is not);
+--         QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]", or has a type that the failed group ignores); QN003 (repair is too large);
 --         QN028 (a dead letter is overtaken); QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
@@ -7247,7 +7254,7 @@ BEGIN
                  WHERE i.plan_id = p.plan_id AND i.n < p.canary) g;
     END IF;
     counts := queen.replay_canary(p.plan_id, p.canary);
-    RETURN jsonb_build_object(
+    RETURN queen.shown_to_caller(jsonb_build_object(
         'planId', p.plan_id,
         'state', CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END,
         'phase', p.phase, 'planned', p.planned, 'moved', p.moved, 'duplicate', p.duplicate, 'failed', p.failed,
@@ -7263,7 +7270,7 @@ BEGIN
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
         'pausedGroups', coalesce(paused, '[]'),
         'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END)
-        || queen.replay_audience(p.sources);
+        || queen.replay_audience(p.sources));
 END
 $$;
 
@@ -7440,7 +7447,7 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 --
 -- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces or
 -- queen.trace_days deletes
--- it. The call does not check that the message exists.
+-- it. Its data is encrypted if its queue is. The call does not check that the message exists.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
@@ -7451,7 +7458,8 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 --   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
 --                   queue names apply. Repeated names are stored only once.
 -- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
---         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+--         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL);
+--         QN009, QN010 (the queue is encrypted and there is no valid encryption key).
 -- Example: SELECT queen.record_trace(partition_id, transaction_id, '{"step": "paid"}', trace_names => ARRAY['order-1']) FROM queen.pop('orders', 'billing');
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
@@ -8138,10 +8146,11 @@ REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
 --
 -- Result: One row for each key, queue and place. key_id is NULL for values that no configured key decrypts. place is
 --         messages, scheduled messages, schedules, dead letters, closed dead letters (replayed or discarded), planned
---         repairs, last jobs of flows, results or progress reports. A WARNING says if a prepared transaction may hold more.
+--         repairs, last jobs of flows, results, progress reports or trace events. A WARNING says if a prepared transaction
+--         may hold more.
 -- Errors: QN010 (the keys are invalid); QN011, QN012 (a segment is damaged, or has an unknown format; see queen.verify).
 -- Example: SELECT key_id, queue, place, count FROM queen.needed_keys();
--- Tables: queen.segment, queen.timer, queen.dead_letter_record, queen.replay_plan, queen.flow, queen.job_value (read).
+-- Tables: queen.segment, queen.timer, queen.dead_letter_record, queen.replay_plan, queen.flow, queen.job_value, queen.trace (read).
 -- Locks: None.
 CREATE FUNCTION queen.needed_keys()
     RETURNS TABLE (key_id text, tenant uuid, queue text, place text, count bigint)
@@ -9443,7 +9452,8 @@ BEGIN
                'events', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', e.at, 'action', e.action, 'actor', e.actor, 'planId', e.plan_id, 'dlqId', e.dlq_id,
-                              'reason', coalesce(e.detail ->> 'reason', e.detail ->> 'note')) ORDER BY e.seq), '[]')
+                              'reason', queen.shown_to_caller(to_jsonb(coalesce(e.detail ->> 'reason', e.detail ->> 'note'))))
+                              ORDER BY e.seq), '[]')
                      FROM (SELECT e.* FROM queen.dlq_event e
                             WHERE e.dlq_id = ANY (dead) AND e.tenant = me
                             UNION
@@ -13268,6 +13278,28 @@ COMMENT ON FUNCTION queen.short_error(text, int) IS
 Example: SELECT queen.short_error(error, 200) FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 
+-- functions/internal/shown_to_caller.sql
+
+-- Part of views and other functions: masks the secrets in a replay plan or an entry of the audit log, if the caller is a viewer.
+--
+-- Arguments:
+--   data  The plan, the entry, or one of their texts as a JSON string.
+-- Result: For a viewer, the JSON with "[REDACTED]" in place of secrets and of hashes of payloads. For others, the same JSON.
+-- Example: SELECT queen.shown_to_caller('{"password": "x"}');
+-- Tables: None.
+-- Locks: None.
+-- Read-only: yes
+-- Inherits: replay_plans, discard_requests since 0.9.0
+CREATE FUNCTION queen.shown_to_caller(data jsonb)
+    RETURNS jsonb
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_shown_to_caller';
+
+COMMENT ON FUNCTION queen.shown_to_caller(jsonb) IS
+'Part of views and other functions: masks the secrets in a replay plan or an entry of the audit log, if the caller is a viewer.
+Example: SELECT queen.shown_to_caller(''{"password": "x"}'');';
+REVOKE ALL ON FUNCTION queen.shown_to_caller(jsonb) FROM PUBLIC;
+
 -- functions/internal/storage_problems.sql
 
 -- Part of status: returns the problems of retention, and of messages that groups have missed.
@@ -14218,7 +14250,8 @@ COMMENT ON COLUMN queen.dlq_classes.failure_class IS 'The class, such as transie
 COMMENT ON COLUMN queen.dlq_classes.pending IS 'Number of dead letters without a decision.';
 
 CREATE VIEW queen.discard_requests WITH (security_barrier) AS
-SELECT r.request_id, r.queue, r.records, r.cause, r.note, r.filter, r.requested_by, r.requested_at, r.expires_at, r.ids
+SELECT r.request_id, r.queue, r.records, r.cause, queen.shown_to_caller(to_jsonb(r.note)) #>> '{}' AS note,
+       queen.shown_to_caller(r.filter) AS filter, r.requested_by, r.requested_at, r.expires_at, r.ids
   FROM queen.discard_request r
  WHERE r.tenant = (SELECT queen.current_tenant()) AND r.expires_at > (SELECT clock_timestamp());
 COMMENT ON VIEW queen.discard_requests IS 'Requests of the current tenant to discard dead letters, which wait for a second person.';
@@ -14369,9 +14402,9 @@ SELECT p.plan_id,
        p.rate,
        p.canary,
        p.needs_approval,
-       p.reason,
-       p.remediation,
-       p.selection,
+       queen.shown_to_caller(to_jsonb(p.reason)) #>> '{}' AS reason,
+       queen.shown_to_caller(to_jsonb(p.remediation)) #>> '{}' AS remediation,
+       queen.shown_to_caller(p.selection) AS selection,
        p.to_queue,
        p.to_partition,
        p.planned_by,
@@ -14877,6 +14910,7 @@ GRANT EXECUTE ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) TO queen_operat
 GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.payload_filter(text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.run_state(text, uuid) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.shown_to_caller(jsonb) TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.queues TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.partitions TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.grants TO queen_viewer, queen_sidecar;

@@ -9,7 +9,8 @@
 -- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.
 --
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
--- are refused until there is one.
+-- are refused until there is one. Only a call that asks for it ends encryption or redaction, and the mode replace does not:
+-- see docs/reference/options.md#turning-encryption-off.
 --
 -- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
@@ -17,7 +18,8 @@
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
 --   mode     merge or replace.
--- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait);
+-- Errors: QN022 (requireDiscardApproval cannot be turned off while dead letters wait); QN009, QN010 (deadLetterPayload
+--         becomes encrypt, and there is no valid encryption key);
 --         QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
 --         (unknown mode); 42501 (a service lacks the right).
 -- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');

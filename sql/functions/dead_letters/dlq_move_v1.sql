@@ -4,6 +4,9 @@
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
 -- who gets it: by default only the group that has failed, or else every group. In another queue, every group gets it.
 --
+-- An encrypted payload stays encrypted in another queue: a new one inherits the encryption, and an existing one must have
+-- the option encryptionEnabled.
+--
 -- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
 -- blocks its key is delivered before the newer messages.
@@ -29,7 +32,7 @@
 --           stays.
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
---         paused or canary_done).
+--         paused or canary_done); 22023 (the payload is encrypted, and to_queue is not).
 -- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.

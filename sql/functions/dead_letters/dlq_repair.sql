@@ -18,7 +18,8 @@
 -- Result: The same as in queen.dlq_move_v1, with the key partitionId and without warning. The value of result is repaired.
 -- Errors: QN028 (the dead letter is overtaken);
 --         QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
---         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
+--         (blank or too long reason; or the dead letter is encrypted, and to_queue is not);
+--         QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer;
 --         or the failed group's subscribers ignore the event's type); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
 -- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);

@@ -5,10 +5,11 @@
 --
 -- Result: One row for each key, queue and place. key_id is NULL for values that no configured key decrypts. place is
 --         messages, scheduled messages, schedules, dead letters, closed dead letters (replayed or discarded), planned
---         repairs, last jobs of flows, results or progress reports. A WARNING says if a prepared transaction may hold more.
+--         repairs, last jobs of flows, results, progress reports or trace events. A WARNING says if a prepared transaction
+--         may hold more.
 -- Errors: QN010 (the keys are invalid); QN011, QN012 (a segment is damaged, or has an unknown format; see queen.verify).
 -- Example: SELECT key_id, queue, place, count FROM queen.needed_keys();
--- Tables: queen.segment, queen.timer, queen.dead_letter_record, queen.replay_plan, queen.flow, queen.job_value (read).
+-- Tables: queen.segment, queen.timer, queen.dead_letter_record, queen.replay_plan, queen.flow, queen.job_value, queen.trace (read).
 -- Locks: None.
 CREATE FUNCTION queen.needed_keys()
     RETURNS TABLE (key_id text, tenant uuid, queue text, place text, count bigint)

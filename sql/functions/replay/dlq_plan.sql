@@ -68,7 +68,8 @@
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: {"count", "checked", "sample"}. The sample has up to 5, with the number of newer messages in `later`.
 --           If the result changes nothing, as in a dry run without skip, only the first 10000 dead letters are checked.
--- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
+-- Errors: 22023 (invalid argument; or a dead letter is encrypted, and to_queue is not);
+--         QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]", or has a type that the failed group ignores); QN003 (repair is too large);
 --         QN028 (a dead letter is overtaken); QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);

@@ -2,7 +2,7 @@
 --
 -- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces or
 -- queen.trace_days deletes
--- it. The call does not check that the message exists.
+-- it. Its data is encrypted if its queue is. The call does not check that the message exists.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
@@ -13,7 +13,8 @@
 --   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
 --                   queue names apply. Repeated names are stored only once.
 -- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
---         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+--         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL);
+--         QN009, QN010 (the queue is encrypted and there is no valid encryption key).
 -- Example: SELECT queen.record_trace(partition_id, transaction_id, '{"step": "paid"}', trace_names => ARRAY['order-1']) FROM queen.pop('orders', 'billing');
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
