@@ -42,18 +42,18 @@ async fn health_and_pops_report_an_invalid_key_file_until_it_is_corrected() {
 async fn with_authentication_health_names_no_queue_that_lacks_a_key() {
     let cluster = shared_cluster();
     let database = cluster.fresh_database().await;
-    let set_key = |id: &str| {
-        let key = format!("{id}:{}", "c0ffee00".repeat(8));
+    let set_key = |digits: &str| {
+        let key = format!("k:{}", digits.repeat(8));
         cluster.psql(SUPERUSER, &alter_database(&database, &[("queen.encryption_keys", &key)]))
     };
-    set_key("lost");
+    set_key("c0ffee00");
     let open = Sidecar::start(cluster, &database);
     open.configure("payroll", &json!({"encryptionEnabled": true})).await;
     let schedule = json!({"cron": "0 0 1 1 *", "payload": 1}).to_string();
     let declared = open.send(open.request(Method::PUT, "/api/v1/schedules/payroll/yearly").body(schedule)).await;
     assert!(declared.status < 300, "{}", declared.text);
 
-    set_key("other");
+    set_key("decaf000");
     assert!(Sidecar::start(cluster, &database).get("/health").await.text.contains("payroll"));
     let health = Sidecar::start_with(cluster, &database, &AUTHENTICATION).get("/health").await;
     assert_eq!(health.expect(200)["status"], "degraded");

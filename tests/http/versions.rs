@@ -21,7 +21,11 @@ async fn check_update_from(release: &str) {
     cluster.fresh_database().await;
     let database = cluster.empty_database();
     cluster.psql(&database, &format!("CREATE EXTENSION queen VERSION '{release}'"));
-    let http = Sidecar::start(cluster, &database);
+    // An outdated extension cannot name its encrypted queues, so only a sidecar that remembers them can buffer.
+    let folder = cluster.socket_dir().join(format!("buffer-{database}"));
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("encrypted-queues.json"), r#"{"defaultTenant": []}"#).unwrap();
+    let http = Sidecar::start_with(cluster, &database, &[("FILE_BUFFER_DIR", folder.to_str().unwrap())]);
     let health = http.get("/health").await;
     assert_asks_for_update(&health, release);
     assert_eq!((&health.json()["status"], &health.json()["extension"]), (&json!("unhealthy"), &json!(release)));
