@@ -118,6 +118,10 @@ def fill_dead_letters(db, facts):
         for n in range(3):
             db.push(queue, "p", f"s-{n}", {"order": n, "iban": f"XX{n}000"})
         db.bury(queue, "g", "p", "cannot charge")
+    db.rows(
+        "SELECT queen.record_trace(partition_id, 's-0', '[\"XX0000\"]', trace_names => ARRAY['encrypted'])"
+        " FROM queen.partitions WHERE queue = 'up.secret'"
+    )
 
     db.configure(
         "up.pay", requireApproval=True, deadLetterRules=[{"pattern": "declined", "class": "permanent", "code": "card"}]
