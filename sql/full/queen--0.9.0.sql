@@ -4625,6 +4625,8 @@ CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
     SET search_path = pg_catalog, pg_temp
     SET jit = off
+    -- Alerts repeat its texts, and the sidecar shares one answer among all roles.
+    SET queen.mask_secrets = on
     AS $$
 #variable_conflict use_column
 DECLARE
@@ -5797,6 +5799,9 @@ DECLARE
         '(SELECT seq, at, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail, login FROM queen.dlq_event UNION ALL
           SELECT seq, at, tenant, actor, action, NULL::uuid, NULL::uuid, queue, consumer_group, detail, login FROM queen.setup_event)' END;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length(queue)),
+            queen.check_size('actor', octet_length(actor)),
+            queen.check_size('action', octet_length(action));
     IF max_rows < 0 THEN
         RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
     END IF;
@@ -6015,6 +6020,8 @@ DECLARE
 BEGIN
     -- dlq_count checks the filter, and merges the counts if there are many rows.
     PERFORM queen.dlq_count($1, $2, $3, $4, $5, nullif($6, 'blocking'));
+    PERFORM queen.check_size('after', octet_length($9)),
+            queen.check_size('partition', octet_length($11));
     IF coalesce(max_rows, 0) < 0 THEN
         RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
     END IF;
@@ -6487,6 +6494,7 @@ DECLARE
     queues  text[];
     request queen.discard_request;
 BEGIN
+    PERFORM queen.check_size('cause', octet_length(cause));
     ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, ids, filter, max_records + 1) s ORDER BY s.n);
     IF cardinality(ids) > max_records THEN
         RAISE EXCEPTION 'a request can have at most % dead letters', max_records
@@ -6882,6 +6890,11 @@ DECLARE
     blocks  jsonb;
     warning text;
 BEGIN
+    PERFORM queen.check_size('replay_to', octet_length($1)),
+            queen.check_size('to_queue', octet_length($6)),
+            queen.check_size('to_partition', octet_length($7)),
+            queen.check_size('if_overtaken', octet_length($15)),
+            queen.check_size('ids', elements => cardinality($4));
     IF btrim(coalesce(dlq_plan_for.reason, '')) = '' OR btrim(coalesce(dlq_plan_for.remediation, '')) = '' THEN
         RAISE EXCEPTION 'reason and remediation must not be blank' USING ERRCODE = '22023';
     END IF;

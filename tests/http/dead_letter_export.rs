@@ -30,28 +30,28 @@ fn ids(lines: &str) -> BTreeSet<String> {
 #[tokio::test]
 async fn the_route_the_command_and_sql_export_the_same_lines() {
     let db = many_dead_letters().await;
-    let (http, viewer) = (Sidecar::start(shared_cluster(), &db.database), create_login(&["queen_viewer"]));
+    let (http, operator) = (Sidecar::start(shared_cluster(), &db.database), create_login(&["queen_operator"]));
     let all = http.get("/api/v1/dlq/export?queue=q").await.text;
     assert_eq!((all.lines().count(), ids(&all).len()), (MANY, MANY));
-    assert!(db.queen(&viewer, &["export", "--queue", "q"]).expect(0) == all);
+    assert!(db.queen(&operator, &["export", "--queue", "q"]).expect(0) == all);
     assert!(
         shared_cluster().psql(&db.database, "SELECT line FROM queen.dlq_export_v2('q')").trim_end() == all.trim_end()
     );
     let key = shared_cluster().psql(&db.database, "SELECT partition FROM queen.dlq(max_rows => 1)");
-    assert!(db.queen(&viewer, &["export", "--partition", key.trim()]).expect(0) == all);
+    assert!(db.queen(&operator, &["export", "--partition", key.trim()]).expect(0) == all);
 
     // The first page has no match.
-    let of_key = db.queen(&viewer, &["list", "--partition", key.trim(), "--error", "timeout", "--json"]).json();
+    let of_key = db.queen(&operator, &["list", "--partition", key.trim(), "--error", "timeout", "--json"]).json();
     assert_eq!(of_key["records"][0]["job"], "mail");
     let oldest = format!("{}\n", all.lines().last().unwrap());
     let found = http.get("/api/v1/dlq/export?job=mail&error=timeout&endLine=true").await.text;
     assert_eq!(found, format!("{oldest}{{\"complete\":true,\"records\":1}}\n"));
-    assert_eq!(db.queen(&viewer, &["export", "--job", "mail"]).expect(0), oldest);
-    let listed = db.queen(&viewer, &["list", "--error", "timeout", "--json"]).json();
+    assert_eq!(db.queen(&operator, &["export", "--job", "mail"]).expect(0), oldest);
+    let listed = db.queen(&operator, &["list", "--error", "timeout", "--json"]).json();
     assert_eq!(listed["records"].as_array().unwrap().iter().map(|record| &record["job"]).collect::<Vec<_>>(), ["mail"]);
 
-    db.queen(&viewer, &["export", "--queue", "Q"]).expect(3);
-    assert!(db.queen(&viewer, &["export", "--match", "n == 1"]).err.contains("$.order == 1040"));
+    db.queen(&operator, &["export", "--queue", "Q"]).expect(3);
+    assert!(db.queen(&operator, &["export", "--match", "n == 1"]).err.contains("$.order == 1040"));
     for route in ["dlq/export?payload", "dlq/list?payload", "dlq/list?queue=none&payload", "messages?queue=q&where"] {
         let refused = http.get(&format!("/api/v1/{route}=n%20==%201")).await.expect(400);
         assert!(refused["error"].as_str().unwrap().contains("$.order == 1040"), "{route}: {refused}");

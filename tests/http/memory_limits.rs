@@ -389,7 +389,6 @@ async fn parsing_a_body_needs_little_more_memory_than_its_text() {
     let keys: String = (0..MIB).map(|n| format!("\"{n:06x}\":0,")).collect();
     let bodies = [
         ("/api/v1/ack/batch", format!("{{\"acknowledgments\":{}}}", list("{}", 5 * MIB))),
-        ("/api/v1/ack/batch", format!("{{\"acknowledgments\":[{{\"retryPolicy\":{zeros}}}]}}")),
         ("/api/v1/dlq/discard", format!("{{\"cause\":\"a\",\"note\":\"b\",\"ids\":[{}]}}", list("null", 3 * MIB))),
         ("/api/v1/transaction", format!("{{\"timers\":{zeros}}}")),
         ("/api/v1/push", format!("{{\"items\":{}}}", list("{}", 5 * MIB))),
@@ -403,10 +402,18 @@ async fn parsing_a_body_needs_little_more_memory_than_its_text() {
     http.post_text("/api/v1/push", &format!("{{\"x\":\"{}\"", "x".repeat(16 * MIB))).await.expect(400);
     let before = take_peak(&http);
     for (path, body) in bodies {
-        http.post_text(path, &body).await.expect(if path.ends_with("configure") { 413 } else { 400 });
+        http.post_text(path, &body).await.expect(if path.ends_with("configure") || body.contains("timers") {
+            413
+        } else {
+            400
+        });
         let grown = take_peak(&http).saturating_sub(before);
         assert!(grown < 64 * MIB, "{path}: {} MiB", grown / MIB);
     }
+    http.post_text("/api/v1/ack/batch", &format!("{{\"acknowledgments\":[{{\"retryPolicy\":{zeros}}}]}}"))
+        .await
+        .expect(200);
+    assert!(take_peak(&http).saturating_sub(before) < 64 * MIB);
 }
 
 // The HTTP library needs more than one byte of memory for each chunk.

@@ -34,7 +34,7 @@ fn argument(name: &str) -> &'static str {
         "privilege" => "'push'",
         "id" => "'0190aaaa-0000-7000-8000-00000000000f'",
         "item" | "items" | "of_qid" | "of_gid" | "of_pid" | "low" | "high" => "'1'",
-        "listed" | "job" | "error" | "start_at" => "NULL",
+        "listed" | "data" | "job" | "error" | "start_at" => "NULL",
         name => panic!("add a value for the argument {name}"),
     }
 }
@@ -61,7 +61,8 @@ async fn showing(client: &Client, texts: &[&str]) -> BTreeSet<String> {
             "~" => format!("SELECT * FROM queen.{name}"),
             _ => {
                 let arguments = Vec::from_iter(arguments.split_whitespace().map(argument)).join(", ");
-                format!("SELECT f.* FROM {messages}, queen.{name}({arguments}) f")
+                let target = if name == "seek_preview" { ", to_end => true" } else { "" };
+                format!("SELECT f.* FROM {messages}, queen.{name}({arguments}{target}) f")
             }
         };
         let shown = rows(client, &sql).await;
@@ -141,8 +142,8 @@ async fn a_viewer_who_also_pushes_or_pops_gets_whole_results() {
 
 #[tokio::test]
 async fn a_producer_reads_no_row_or_key_of_a_table_in_an_error() {
-    let (admin, producer) = scene("reads_errors", &["queen_service"]).await;
-    rows(&admin, "SELECT queen.grant('push', 'q', 'reads_errors')").await;
+    let (admin, producer) = scene("awaits_results", &["queen_service"]).await;
+    rows(&admin, "SELECT queen.grant('push', 'q', 'awaits_results')").await;
     let stored = "SELECT count(*) FROM (SELECT r::text FROM (SELECT error, reason, traceback FROM queen.dead_letter_record) r
                                         UNION ALL SELECT a::text FROM queen.failed_attempt a) t (stored) WHERE stored ~ 'hunter2'";
     assert_eq!(rows(&admin, stored).await, "0", "no row is stored");

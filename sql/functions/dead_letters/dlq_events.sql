@@ -56,6 +56,9 @@ DECLARE
         '(SELECT seq, at, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail, login FROM queen.dlq_event UNION ALL
           SELECT seq, at, tenant, actor, action, NULL::uuid, NULL::uuid, queue, consumer_group, detail, login FROM queen.setup_event)' END;
 BEGIN
+    PERFORM queen.check_size('queue', octet_length(queue)),
+            queen.check_size('actor', octet_length(actor)),
+            queen.check_size('action', octet_length(action));
     IF max_rows < 0 THEN
         RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
     END IF;

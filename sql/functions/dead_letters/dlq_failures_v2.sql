@@ -63,6 +63,8 @@ DECLARE
 BEGIN
     -- dlq_count checks the filter, and merges the counts if there are many rows.
     PERFORM queen.dlq_count($1, $2, $3, $4, $5, nullif($6, 'blocking'));
+    PERFORM queen.check_size('after', octet_length($9)),
+            queen.check_size('partition', octet_length($11));
     IF coalesce(max_rows, 0) < 0 THEN
         RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
     END IF;

@@ -26,6 +26,7 @@ DECLARE
     queues  text[];
     request queen.discard_request;
 BEGIN
+    PERFORM queen.check_size('cause', octet_length(cause));
     ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, ids, filter, max_records + 1) s ORDER BY s.n);
     IF cardinality(ids) > max_records THEN
         RAISE EXCEPTION 'a request can have at most % dead letters', max_records

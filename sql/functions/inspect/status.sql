@@ -101,6 +101,8 @@ CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
     SET search_path = pg_catalog, pg_temp
     SET jit = off
+    -- Alerts repeat its texts, and the sidecar shares one answer among all roles.
+    SET queen.mask_secrets = on
     AS $$
 #variable_conflict use_column
 DECLARE

@@ -61,6 +61,11 @@ DECLARE
     blocks  jsonb;
     warning text;
 BEGIN
+    PERFORM queen.check_size('replay_to', octet_length($1)),
+            queen.check_size('to_queue', octet_length($6)),
+            queen.check_size('to_partition', octet_length($7)),
+            queen.check_size('if_overtaken', octet_length($15)),
+            queen.check_size('ids', elements => cardinality($4));
     IF btrim(coalesce(dlq_plan_for.reason, '')) = '' OR btrim(coalesce(dlq_plan_for.remediation, '')) = '' THEN
         RAISE EXCEPTION 'reason and remediation must not be blank' USING ERRCODE = '22023';
     END IF;

@@ -36,7 +36,8 @@ async fn peak_mib(db: &Db) -> u64 {
     db.rows(peak).await.parse().unwrap()
 }
 
-/// Runs a statement in a new session, and expects this refusal before the backend has used 150 MiB.
+/// Runs a statement in a new session, and expects this refusal before the backend has used 200 MiB. To build the
+/// largest argument takes half of that.
 async fn assert_refused_early(db: &Db, sql: &str, message: &str) {
     let session = db.session().await;
     // This only protects the machine if the limit is missing.
@@ -44,7 +45,7 @@ async fn assert_refused_early(db: &Db, sql: &str, message: &str) {
     let error = session.error(sql).await;
     assert!(error.1.contains(message), "{sql}: {error:?}");
     let peak = peak_mib(&session).await;
-    assert!(peak < 150, "{sql}: {peak} MiB");
+    assert!(peak < 200, "{sql}: {peak} MiB");
 }
 
 #[tokio::test]
@@ -57,6 +58,8 @@ async fn each_text_and_array_of_a_granted_function_has_a_limit() {
          CREATE FUNCTION huge_jsonb() RETURNS jsonb RETURN (SELECT jsonb FROM huge)",
     )
     .await;
+    // Without this option, `dlq_effect` does not read its arguments.
+    db.configure("q", r#"{"deadLetterEffect": "public.effect"}"#).await;
     let calls = db.rows(&CALLS.replace("CONTENT", CONTENT)).await;
     assert!(calls.lines().count() > 300, "{calls}");
     let mut accepted = Vec::new();
@@ -83,16 +86,14 @@ async fn long_lists_and_texts_are_refused_before_they_are_parsed() {
         (format!("ack_batch_json({}, 'g')", list("{}")), too_many),
         (format!("ack_many_json({})", list("{}")), too_many),
         (format!("push_items({})", list(r#"{"queue":"q","payload":1}"#)), too_many),
+        (format!("transaction({}::json)", list("0")), too_many),
+        (format!(r#"transaction(('{{"requiredLeases":' || {} || '}}')::json)"#, list(r#""""#)), too_many),
         ("find_jobs(repeat(repeat('x', 1000), 20000))".to_owned(), too_long),
         ("find_jobs(repeat('é', 1001))".to_owned(), too_long),
         ("schedule('q', 's', rpad('0', 993, ',0') || '  * * * *', '1')".to_owned(), too_long),
         ("schedule('q', 's', repeat('0,', 5000000) || '0 * * * *', '1')".to_owned(), "the limit is 1048576"),
     ] {
         assert_refused_early(&db, &format!("SELECT queen.{call}"), message).await;
-    }
-    for operations in [list("0"), format!(r#"'{{"requiredLeases":' || {} || '}}'"#, list(r#""""#))] {
-        let answer = db.rows(&format!("SELECT queen.transaction(({operations})::json)")).await;
-        assert!(answer.contains(too_many), "{answer}");
     }
 }
 
@@ -126,7 +127,10 @@ async fn a_huge_error_is_cut() {
 async fn with_nested_payload(levels: usize) -> Db {
     let db = Db::new().await;
     let payload = format!(r#"repeat('{{"a":', {levels}) || 7 || repeat('}}', {levels})"#);
-    db.run(&format!(r#"SELECT queen.push_items('[{{"queue":"q","payload":' || {payload} || '}}]')"#)).await;
+    db.run(&format!(
+        r#"SELECT queen.push_items('[{{"queue":"q","transactionId":"a","payload":' || {payload} || '}}]')"#
+    ))
+    .await;
     file_dead_letter(&db, "g").await;
     db
 }
@@ -138,7 +142,7 @@ fn filters(path: &str) -> [String; 4] {
         format!("SELECT cardinality(offsets) FROM queen.search_messages('{path}', 'q')"),
         format!("SELECT count(*) FROM queen.dlq_export_v2(payload => '{path}')"),
         format!("SELECT queen.dlq_discard(cause => 'test', note => 'n', {filter}, dry_run => true)"),
-        format!("SELECT queen.dlq_plan('r', 'c', {filter}, dry_run => true) ->> 'records'"),
+        format!("SELECT queen.dlq_plan('r', 'c', {filter}, dry_run => true) ->> 'planned'"),
     ]
 }
 
@@ -184,9 +188,8 @@ async fn a_path_is_stopped_when_it_needs_too_much_memory_for_one_payload() {
 
 #[tokio::test]
 async fn a_statement_timeout_still_ends_a_slow_path() {
-    let db = with_nested_payload(1).await;
-    let slow =
-        "SELECT queen.payload_matches(to_jsonb(array_fill(0, ARRAY[200000])), '$[*] ? (exists($[*] ? (@ == 1)))')";
+    let db = Db::new().await;
+    let slow = "SELECT queen.payload_matches(to_jsonb(array_fill(0, ARRAY[6000])), '$[*] < $[*]')";
     assert_eq!(db.sqlstate(&format!("SET statement_timeout = '50ms'; {slow}")).await, "57014");
 }
 

@@ -137,9 +137,9 @@ async fn the_replay_of_a_blocked_key_keeps_its_own_failure() {
 async fn each_part_is_masked_by_the_options_at_the_time_of_the_dead_letter() {
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = '1:{}'", "ab".repeat(32))).await;
-    let text = "'password=hunter2 Failing row contains (Ada).'";
-    for (options, row) in [
-        ("{}", "Ada)."),
+    let text = "'password=hunter2 Key (name)=(Ada) already exists.'";
+    for (options, key) in [
+        ("{}", "Ada"),
         (r#"{"deadLetterPayload": "redact"}"#, "[REDACTED]"),
         (r#"{"deadLetterPayload": "encrypt"}"#, "[REDACTED]"),
         (r#"{"encryptionEnabled": true}"#, "[REDACTED]"),
@@ -148,7 +148,7 @@ async fn each_part_is_masked_by_the_options_at_the_time_of_the_dead_letter() {
             start(&db, at_first).await;
             fail(&db, &format!("{text}, traceback => {text}")).await;
             db.configure("q", options).await;
-            let masked = format!("password=[REDACTED] Failing row contains ({row}");
+            let masked = format!("password=[REDACTED] Key (name)=({key}) already exists.");
             assert_eq!(
                 filed_after(&db, 7200).await,
                 format!("Last reported failure: {masked}\n\n{masked}"),

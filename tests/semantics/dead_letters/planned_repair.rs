@@ -122,8 +122,9 @@ async fn the_payload_is_protected_like_that_of_its_dead_letter() {
         }
         let (_, plan) = plan_repair(&db, options).await;
         assert_eq!(db.rows(STORED).await, is_plain, "{options}");
+        // A viewer never sees an IBAN.
         for (role, redacted, hides) in
-            [("queen_viewer", false, is_hidden), ("queen_operator", true, is_hidden), ("queen_operator", false, false)]
+            [("queen_viewer", false, true), ("queen_operator", true, is_hidden), ("queen_operator", false, false)]
         {
             let shown = db
                 .rows(&format!(

@@ -37,9 +37,11 @@ pub(crate) struct Escaped<'a>(pub &'a str);
 
 impl Display for Escaped<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.0.chars().take(MAX_TEXT_CHARS).try_for_each(|one| match one.is_control() || matches!(one, '\u{2028}' | '\u{2029}') {
-            true => write!(f, "{}", one.escape_default()),
-            false => f.write_char(one),
+        self.0.chars().take(MAX_TEXT_CHARS).try_for_each(|one| {
+            match one.is_control() || matches!(one, '\u{2028}' | '\u{2029}') {
+                true => write!(f, "{}", one.escape_default()),
+                false => f.write_char(one),
+            }
         })
     }
 }
