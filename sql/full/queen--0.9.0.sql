@@ -9642,7 +9642,8 @@ BEGIN
                    SELECT coalesce(json_agg(json_build_object(
                               'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
-                              'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
+                              'pausedReason', queen.shown_to_caller(to_jsonb(s.pause_reason)) #>> '{}',
+                              'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
                               'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid)
                                   || jsonb_strip_nulls(jsonb_build_object('blockOnDeadLetter', s.options::jsonb -> 'blockOnDeadLetter',
@@ -11417,7 +11418,7 @@ BEGIN
                 'by', (SELECT e.actor FROM queen.dlq_event e
                         WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
                           AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
-                'text', g.pause_reason)
+                'text', queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}')
        FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10);
 END
 $$;
@@ -13293,23 +13294,23 @@ REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 
 -- functions/internal/shown_to_caller.sql
 
--- Part of views and other functions: masks the secrets in a replay plan or an entry of the audit log, if the caller is a viewer.
+-- Part of views and other functions: masks the secrets in a replay plan, an entry of the audit log or a note, if the caller is a viewer.
 --
 -- Arguments:
---   data  The plan, the entry, or one of their texts as a JSON string.
+--   data  The plan, the entry, or a text as a JSON string.
 -- Result: For a viewer, the JSON with "[REDACTED]" in place of secrets and of hashes of payloads. For others, the same JSON.
 -- Example: SELECT queen.shown_to_caller('{"password": "x"}');
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Inherits: replay_plans, discard_requests since 0.9.0
+-- Inherits: replay_plans, discard_requests, consumer_groups since 0.9.0
 CREATE FUNCTION queen.shown_to_caller(data jsonb)
     RETURNS jsonb
     LANGUAGE c STABLE STRICT PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'queen_shown_to_caller';
 
 COMMENT ON FUNCTION queen.shown_to_caller(jsonb) IS
-'Part of views and other functions: masks the secrets in a replay plan or an entry of the audit log, if the caller is a viewer.
+'Part of views and other functions: masks the secrets in a replay plan, an entry of the audit log or a note, if the caller is a viewer.
 Example: SELECT queen.shown_to_caller(''{"password": "x"}'');';
 REVOKE ALL ON FUNCTION queen.shown_to_caller(jsonb) FROM PUBLIC;
 
@@ -14108,7 +14109,7 @@ SELECT g.name AS consumer_group,
        d.settled,
        g.conflation,
        g.paused_at,
-       g.pause_reason,
+       queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}' AS pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
          WHERE m.gid = g.gid AND m.cause = 'deleted_unread')

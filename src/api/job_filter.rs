@@ -4,6 +4,7 @@ use crate::api::{arguments, times};
 use crate::broker::inspect::live_jobs::Search;
 use crate::broker::inspect::live_jobs::list::{Job, List};
 use crate::broker::produce::own_pushes;
+use crate::broker::rights::viewer::Masking;
 use crate::broker::rights::{self, caller, operate};
 use crate::broker::settle::bulk::{Action, Bulk};
 use crate::error::{ErrorKind, Result, error};
@@ -146,7 +147,9 @@ fn act(call: &Call, args: &ActionArguments<'_>, action: Action) -> Result<Datum>
         if action.settles_waiting_jobs(&filter) && !args.dry_run {
             own_pushes::before_settling_matches(&tables, settings::tenant()?, queue, &filter)?;
         }
-        let search = allowed_search(&tables, &filter, args.redacted)?;
+        let mut search = allowed_search(&tables, &filter, args.redacted)?;
+        // Whoever may change jobs is no viewer, and a masked payload would escape the filter.
+        search.masking = Masking::OFF;
         // The changed jobs may belong to flows of other queues.
         let _caller = caller::enter_as_queen();
         Bulk { search, queue, action, is_dry_run: args.dry_run, reason: args.reason }.run()

@@ -48,6 +48,8 @@ async fn the_sidecar_asks_for_encrypted_queues_when_maintenance_begins_and_while
         }
     };
     tokio::time::timeout(Duration::from_secs(20), refused).await.expect("the sidecar notices the option");
+    http.configure("through-this-sidecar", &json!({"encryptionEnabled": true})).await;
+    push(&http, &["through-this-sidecar"]).await.expect(503);
 
     let http = sidecar().await;
     set_push_maintenance(&http, true).await;

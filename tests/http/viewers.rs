@@ -4,6 +4,7 @@ use crate::cli::{DeadLetterDatabase, create_login};
 use crate::dead_letters::{AUTHENTICATION, EVE, GRACE, request_as};
 use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Method, Sidecar, Value, json};
+use queen_tests::tokens::SHOP;
 use std::collections::BTreeSet;
 
 /// The last three are `hunter2` in base64, in which a scheduled message is shown, at each alignment.
@@ -61,11 +62,22 @@ async fn no_route_shows_a_secret_to_a_read_only_token() {
         }
     }
     let routes = "dlq dlq/discard-requests dlq/events dlq/export dlq/failures dlq/list dlq/plans dlq/plans/{id} \
-                  dlq/plans/{id}/repair dlq/{id} jobs/matching jobs/{queue}/{messageId} jobs/{queue}/{messageId}/result \
+                  dlq/plans/{id}/repair dlq/stats dlq/{id} jobs/matching jobs/{queue}/{messageId} jobs/{queue}/{messageId}/result \
                   messages messages/life messages/tail messages/{partitionId}/{transactionId} \
                   resources/queues/{queue}/key-history timers/{queue}/{timerKey} traces/by-name/{traceName} \
                   traces/{partitionId}/{transactionId}";
     assert_eq!(Vec::from_iter(shown_to_writers).join(" "), routes);
+
+    let done = text("SELECT message_id::text FROM queen.messages('q', 'done')").await;
+    for (path, password) in [(format!("jobs/q/{done}/result"), "hunter2"), (format!("dlq/{record}"), "[REDACTED]")] {
+        let response = request_as(&http, SHOP, Method::GET, &format!("/api/v1/{path}"), Value::Null).await;
+        let expected = format!(r#""password":"{password}""#);
+        assert!(
+            response.text.replace(' ', "").contains(&expected),
+            "a producer gets only results whole: {}",
+            response.text
+        );
+    }
 
     let guess = "/api/v1/dlq/list?payload=$.card==4111111111111111&redacted=true";
     for (token, found) in [(EVE, 0), (GRACE, 1)] {

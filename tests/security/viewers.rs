@@ -82,9 +82,9 @@ async fn no_function_or_view_shows_a_secret_or_its_hash_to_a_viewer() {
     assert_eq!(showing(&viewer, &hidden).await, BTreeSet::new());
 
     rows(&admin, "SET ROLE queen_operator").await;
-    let with_secrets = "discard_requests dlq dlq_events dlq_export_v2 dlq_failures_v2 dlq_list_json dlq_list_v2 dlq_plan_repair \
+    let with_secrets = "consumer_groups discard_requests dlq dlq_events dlq_export_v2 dlq_failures_v2 dlq_list_json dlq_list_v2 dlq_plan_repair \
                         dlq_plan_status dlq_record_json flow_members job job_result key_history list_jobs message message_life \
-                        messages messages_at read replay_plans timer traces traces_by_name";
+                        messages messages_at queue_status read replay_plans timer traces traces_by_name";
     assert_eq!(Vec::from_iter(showing(&admin, &SECRETS).await).join(" "), with_secrets, "operators see everything");
     rows(&admin, "SET ROLE queen_viewer").await;
     assert_eq!(showing(&admin, &hidden).await, BTreeSet::new(), "SET ROLE counts, also within a definer");
@@ -127,13 +127,27 @@ async fn the_filters_of_a_viewer_cannot_test_a_guess() {
 }
 
 #[tokio::test]
+async fn an_action_on_jobs_matches_the_stored_payload() {
+    let (admin, client) = scene("only_cancels", &[]).await;
+    rows(
+        &admin,
+        "GRANT EXECUTE ON FUNCTION queen.cancel_jobs TO only_cancels; GRANT USAGE ON SCHEMA queen TO only_cancels",
+    )
+    .await;
+    let matched =
+        r#"SELECT queen.cancel_jobs('{"queue": "q", "text": "hunter2", "state": "retrying"}', true) ->> 'matched'"#;
+    assert_eq!(rows(&client, matched).await, "1");
+}
+
+#[tokio::test]
 async fn a_viewer_who_also_pushes_or_pops_gets_whole_results() {
-    let (admin, client) = scene("views_and_pushes", &["queen_viewer", "queen_service"]).await;
+    let (admin, client) = scene("views_and_pushes", &["queen_viewer"]).await;
     let is_whole = "SELECT r.result = data() FROM queen.messages('q', 'done') m, queen.job_result('q', m.message_id) r";
     for (change, wanted) in [
-        ("SELECT queen.grant('push', 'other', 'views_and_pushes')", "f"),
+        ("", "f"),
         ("GRANT queen_producer TO views_and_pushes", "t"),
-        ("REVOKE queen_producer FROM views_and_pushes; SELECT queen.grant('push', 'q', 'views_and_pushes')", "t"),
+        // The last job of a flow can have another queue than the members.
+        ("REVOKE queen_producer FROM views_and_pushes; GRANT queen_service TO views_and_pushes", "t"),
     ] {
         rows(&admin, change).await;
         assert_eq!(rows(&client, is_whole).await, wanted, "{change}");
@@ -149,7 +163,7 @@ async fn a_producer_reads_no_row_or_key_of_a_table_in_an_error() {
     assert_eq!(rows(&admin, stored).await, "0", "no row is stored");
 
     // 0.8.0 has stored rows, too.
-    let error = r"E'Key (email)=(ada@example.com) already exists.\nFailing row contains (7, hunter2).'";
+    let error = r#"E'invalid input syntax for type date: "Ada"\nKey (email)=(ada@example.com) already exists.\nFailing row contains (7, hunter2).'"#;
     for table in ["dead_letter_record", "failed_attempt"] {
         rows(&admin, &format!("UPDATE queen.{table} SET error = {error}, traceback = {error}")).await;
     }
@@ -160,7 +174,8 @@ async fn a_producer_reads_no_row_or_key_of_a_table_in_an_error() {
         "SELECT DISTINCT e FROM (SELECT unnest(ARRAY[r.error, r.traceback]) FROM unnest('{jobs}'::uuid[]) id, queen.job_result('q', id) r
                                  UNION ALL SELECT error FROM queen.flow_members('{flow}')) t (e) WHERE e IS NOT NULL"
     );
-    let masked = "Key (email)=([REDACTED]) already exists.\nFailing row contains ([REDACTED]).";
+    let masked = "invalid input syntax for type date: \"[REDACTED]\"\n\
+                  Key (email)=([REDACTED]) already exists.\nFailing row contains ([REDACTED]).";
     assert_eq!(try_rows(&producer, &errors).await.as_deref(), Ok(masked));
     rows(&admin, "SET ROLE queen_producer").await;
     assert_eq!(rows(&admin, &errors).await, masked);

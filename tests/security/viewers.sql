@@ -17,3 +17,4 @@ SELECT queen.record_trace(partition_id, transaction_id, data()::json, trace_name
 SELECT queen.dlq_note('q', consumer_group, fingerprint, 'ask for 4111111111111111') FROM queen.dlq();
 SELECT queen.dlq_request_discard(cause => 'obsolete', note => 'of 4111111111111111', filter => '{"queue": "q", "payload": "$.password == \"hunter2\""}');
 SELECT queen.dlq_plan('of 4111111111111111', 'change 1', ARRAY[id], repair => (data() || '{"order": 8}')::json) FROM queen.dlq();
+SELECT queen.pause_group('q', '__QUEUE_MODE__', 'revoked sk_live_4eC39HqLyjWD');

@@ -71,7 +71,7 @@ pub fn check_element_count(list: &str, count: usize) -> Result<(), TooManyElemen
 /// Returns the memory in bytes, and the time, that a JSON path may use on a jsonb of this size. A path that visits each value
 /// once needs less than half of either.
 pub fn json_path_budget(jsonb_bytes: usize) -> (usize, Duration) {
-    ((32 << 20) + 50 * jsonb_bytes, Duration::from_secs(2 + jsonb_bytes as u64 / 100_000))
+    ((128 << 20) + 50 * jsonb_bytes, Duration::from_secs(2 + jsonb_bytes as u64 / 100_000))
 }
 
 /// Checks the length of a text that is stored once. `argument` names it in the error.

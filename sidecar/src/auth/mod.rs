@@ -40,6 +40,8 @@ pub struct Identity {
     pub name: Option<Name>,
     /// Whether the client has read-write access, which lets it see encrypted payloads of dead letters.
     pub may_change: bool,
+    /// Whether the request only reads, and gets secrets masked.
+    pub is_viewer: bool,
     /// Whether the client is an admin, who may set a queue's retention and whether dead-letter replays need approval.
     pub may_govern: bool,
     /// The role whose grants limit the client, whatever other roles its token has.
@@ -106,7 +108,7 @@ impl Auth {
     ) -> BoxFuture<'a, Result<Identity, Problem>> {
         Box::pin(async move {
             let Some(tokens) = &self.tokens else {
-                return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
+                return Ok(Identity { may_change: true, may_govern: true, ..Identity::default() });
             };
             let level = if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
                 Level::Public
@@ -114,7 +116,10 @@ impl Auth {
                 required_level(method, path)
             };
             if level == Level::Public {
-                return Ok(Identity::default());
+                return Ok(Identity {
+                    is_viewer: required_level(method, path) == Level::ReadOnly,
+                    ..Identity::default()
+                });
             }
             let refuse = |refusal: Refusal| {
                 tracing::debug!(%method, path, %refusal, "request refused");
@@ -122,13 +127,7 @@ impl Auth {
             };
             let claims = tokens.check(headers, now()).await.map_err(refuse)?;
             if let service @ Some(_) = claims.service {
-                return Ok(Identity {
-                    subject: claims.subject,
-                    name: None,
-                    may_change: true,
-                    may_govern: false,
-                    service,
-                });
+                return Ok(Identity { subject: claims.subject, may_change: true, service, ..Identity::default() });
             }
             let roles = &self.role_names;
             let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
@@ -136,7 +135,17 @@ impl Auth {
                 return Err(refuse(Refusal::Forbidden));
             }
             let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));
-            Ok(Identity { subject: claims.subject, name: claims.name, may_change, may_govern, service: None })
+            // A producer computes with the result of its job.
+            let reads_own_result = has(Level::WriteOnly) && roles::is_job_result(path);
+            let is_viewer = !may_change && level == Level::ReadOnly && !reads_own_result;
+            Ok(Identity {
+                subject: claims.subject,
+                name: claims.name,
+                may_change,
+                is_viewer,
+                may_govern,
+                service: None,
+            })
         })
     }
 }

@@ -80,6 +80,10 @@ const READ_ONLY_POSTS: [&str; 4] =
 
 const WRITE_ONLY_POSTS: [&str; 3] = ["/api/v1/push", "/api/v1/timers", "/api/v1/ephemeral/push"];
 
+pub fn is_job_result(path: &str) -> bool {
+    matches!(path.split('/').collect::<Vec<_>>()[..], ["", "api", "v1", "jobs", _, _, "result"])
+}
+
 /// Returns the access right that a request needs, for example [`Level::ReadOnly`]. Returns [`Level::ReadWrite`] for an
 /// unknown path. Like axum, compares paths without percent-decoding them.
 pub fn required_level(method: &Method, path: &str) -> Level {

@@ -1,6 +1,6 @@
 //! Identifies the caller of each request, logs the request, and adds headers to its response.
 
-use crate::auth::{Identity, Level, check_service_route, required_level};
+use crate::auth::{Identity, check_service_route};
 use crate::database::gaps;
 use crate::error::{ErrorText, Problem};
 use crate::http::caller::Caller;
@@ -68,8 +68,7 @@ async fn admit(app: &Shared, request: Request, remarks: Remarks) -> Result<Reque
     }
     let tenant = if app.config.tenancy_header { Tenant::from_headers(headers)? } else { Tenant::default() };
     app.names.store(&app.database, tenant, &identity);
-    let Identity { subject, may_change, may_govern, service, .. } = identity;
-    let is_viewer = !may_change && required_level(method, path) == Level::ReadOnly;
+    let Identity { subject, may_change, is_viewer, may_govern, service, .. } = identity;
     let client = request.extensions.get().cloned().unwrap_or_default();
     let max_pause = Duration::from_secs(app.config.client_timeout_seconds);
     let (body, memory) = read_within(body, app.config.max_body_bytes, max_pause, &app.request_memory).await?;

@@ -62,6 +62,9 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     }
     let options = Value::Object(change.options).to_string();
     let mut options = context.change(CONFIGURE, &[&queue, &options, &change.mode]).await?;
+    if context.app.maintenance_mode.pushes_paused() {
+        context.app.maintenance_mode.encrypted_queues.refresh().await;
+    }
     let id = context.app.database.query(context.caller.tenant, QUEUE_ID, &[&queue]).await?;
     let [namespace, task] = ["namespace", "task"].map(|name| options.as_object_mut().and_then(|all| all.remove(name)));
     let mut answer = json!({

@@ -98,7 +98,7 @@ impl<'a> Database<'a> {
                 }
             }
         }
-        let masking = LazyCell::new(|| Masking::for_results(visited.iter().map(|(queue, _)| queue.as_str())));
+        let masking = LazyCell::new(Masking::for_results);
         for json in [&mut report.result, &mut report.progress, &mut report.payload].into_iter().flatten() {
             if let Some(masked) = masking.masked(json) {
                 *json = masked;

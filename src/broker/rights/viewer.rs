@@ -14,23 +14,20 @@ pub struct Masking {
 }
 
 impl Masking {
+    pub const OFF: Self = Self { is_on: false };
+
     /// Masks for everybody who may not replay dead letters. A service reads only the queues that it manages.
     pub fn for_caller() -> Self {
         Self { is_on: settings::mask_secrets() || (caller::service().is_none() && !is_wide(reader(), "dlq_move_v1")) }
     }
 
-    /// Like [`Self::for_caller`], for a job that has passed through these queues. Its producers and consumers compute
-    /// with its result, so they get it whole, even if they are viewers, too.
-    pub fn for_results<'a>(queues: impl Iterator<Item = &'a str> + Clone) -> Self {
-        let works_with_queues = |function| {
-            caller::enter_as(function).is_some_and(|_scope| {
-                queues.clone().all(|queue| matches!(super::lacking(super::READ, queue, None), Ok(None)))
-            })
-        };
+    /// Like [`Self::for_caller`], for the result of a job. Producers and consumers compute with it, so they get it
+    /// whole, even if they are viewers, too.
+    pub fn for_results() -> Self {
         let is_only_viewer = || {
             Self::for_caller().is_on
                 && is_wide(Role::current(), "messages")
-                && !["push", "pop"].into_iter().any(works_with_queues)
+                && !["push", "pop"].into_iter().any(|function| caller::enter_as(function).is_some())
         };
         Self { is_on: settings::mask_secrets() || is_only_viewer() }
     }

@@ -83,7 +83,7 @@ impl Document {
         holds.ok_or_else(|| {
             // The sidecar passes on no hints, so the advice is in the message.
             let message = format!(
-                "the payload filter needs more than {} MiB or {} seconds for one payload; name its fields in place of ** and *",
+                "the payload filter needs more than {} MiB or {} seconds for one payload; name its fields in place of ** and *, or test fewer values at once",
                 max_bytes >> 20,
                 max_time.as_secs()
             );

@@ -36,8 +36,8 @@ async fn peak_mib(db: &Db) -> u64 {
     db.rows(peak).await.parse().unwrap()
 }
 
-/// Runs a statement in a new session, and expects this refusal before the backend has used 200 MiB. To build the
-/// largest argument takes half of that.
+/// Runs a statement in a new session, and expects this refusal before the backend has used 256 MiB. A JSON path
+/// may take half of that.
 async fn assert_refused_early(db: &Db, sql: &str, message: &str) {
     let session = db.session().await;
     // This only protects the machine if the limit is missing.
@@ -45,7 +45,7 @@ async fn assert_refused_early(db: &Db, sql: &str, message: &str) {
     let error = session.error(sql).await;
     assert!(error.1.contains(message), "{sql}: {error:?}");
     let peak = peak_mib(&session).await;
-    assert!(peak < 200, "{sql}: {peak} MiB");
+    assert!(peak < 256, "{sql}: {peak} MiB");
 }
 
 #[tokio::test]
@@ -184,6 +184,14 @@ async fn a_path_is_stopped_when_it_needs_too_much_memory_for_one_payload() {
         "DO $$ BEGIN PERFORM queen.search_messages('{pairs}'); RAISE 'not stopped'; EXCEPTION WHEN SQLSTATE '22023' THEN PERFORM pg_sleep(0.05); END $$"
     );
     db.run(&caught).await;
+}
+
+#[tokio::test]
+async fn a_path_may_look_for_many_values_in_a_long_list() {
+    let db = Db::new().await;
+    db.run("SELECT queen.push('q', jsonb_build_object('ids', array_agg(n))) FROM generate_series(1, 20000) n").await;
+    let values = Vec::from_iter((20_000..20_040).map(|id| format!("@ == {id}"))).join(" || ");
+    assert_eq!(db.rows(&filters(&format!("exists($.ids[*] ? ({values}))"))[0]).await, "1");
 }
 
 #[tokio::test]

@@ -33,5 +33,5 @@ def write_reports(file: Path) -> None:
             if event := envelope.get_event():
                 add(file, event)
 
-    sentry_sdk.init("http://key@127.0.0.1:9/1", transport=Writer, data_collection={"stack_frame_variables": False})
+    sentry_sdk.init("http://key@127.0.0.1:9/1", transport=Writer)
     queen_jobs.sentry.instrument()

@@ -69,14 +69,31 @@ def _named(job: Context) -> Iterator[None]:
 def _report(attempt: hooks.Attempt) -> None:
     if attempt.outcome != "dead":
         return
-    _name(attempt.job)
-    fingerprint = ["{{ default }}", attempt.job.job_type or ""]
-    if attempt.error is None:
-        sentry_sdk.capture_message(attempt.reason or "dead letter", "error", fingerprint=fingerprint)
-    else:
-        sentry_sdk.capture_exception(attempt.error, fingerprint=fingerprint)
+    with _event_of(attempt.job):
+        if attempt.error is None:
+            sentry_sdk.capture_message(attempt.reason or "dead letter", "error")
+        else:
+            sentry_sdk.capture_exception(attempt.error)
 
 
 def _report_late_error(job: Context, error: Exception) -> None:
+    with _event_of(job):
+        sentry_sdk.capture_exception(error)
+
+
+@contextmanager
+def _event_of(job: Context) -> Iterator[None]:
     _name(job)
-    sentry_sdk.capture_exception(error, fingerprint=["{{ default }}", job.job_type or ""])
+    with sentry_sdk.new_scope() as scope:
+        scope.fingerprint = ["{{ default }}", job.job_type or ""]
+        scope.add_event_processor(_without_variables)
+        yield
+
+
+def _without_variables(event: Any, _: object) -> Any:
+    """The SDK adds local variables by default, and those of a job and its worker have the decrypted payload."""
+    for part in ("exception", "threads"):
+        for value in event.get(part, {}).get("values", ()):
+            for frame in (value.get("stacktrace") or {}).get("frames", ()):
+                frame.pop("vars", None)
+    return event

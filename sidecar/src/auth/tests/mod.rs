@@ -74,7 +74,7 @@ async fn push(auth: &Auth, authorization: &str) -> Result<Identity, Problem> {
 }
 
 fn alice() -> Result<Identity, Problem> {
-    Ok(Identity { subject: Some("alice".to_owned()), name: None, may_change: true, may_govern: true, service: None })
+    Ok(Identity { subject: Some("alice".to_owned()), may_change: true, may_govern: true, ..Identity::default() })
 }
 
 fn refused(status: u16, error: &str) -> Result<Identity, Problem> {

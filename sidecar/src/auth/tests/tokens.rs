@@ -10,7 +10,7 @@ async fn everything_is_permitted_if_authentication_is_off() {
     let auth = Auth::new(&CommandLine::try_parse_from(["queen"]).unwrap().auth).unwrap();
     let headers = HeaderMap::new();
     let system = auth.authorize(&Method::POST, "/api/v1/system/maintenance", &headers).await;
-    let anonymous = || Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
+    let anonymous = || Ok(Identity { may_change: true, may_govern: true, ..Identity::default() });
     assert_eq!(system, anonymous());
     assert_eq!(push(&auth, "Bearer nonsense").await, anonymous());
 }

@@ -41,7 +41,7 @@ pub struct Search<'a> {
     /// The error that names the missing permission, if the caller may not see scheduled jobs.
     pub timer_refusal: Option<Error>,
     is_redacted: bool,
-    masking: Masking,
+    pub masking: Masking,
     /// Whether the caller needs the content of messages even if the filter does not.
     is_list: bool,
     opener: Opener,

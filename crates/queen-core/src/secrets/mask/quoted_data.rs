@@ -9,13 +9,21 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 /// The row that PostgreSQL has refused. It has all columns, also those that were never in the payload. It ends with its
-/// line, or with the quotes in which a driver prints it.
-const ROW: &str = r#"(?s)([Ff]ailing row contains \()(?:.*?(\)\.\n)|.*(\)\.(?:\\?["']|\z))|.*)"#;
+/// line, before what Hibernate or pgx add, or with the quotes in which a driver prints it.
+const ROW: &str =
+    r#"(?s)([Ff]ailing row contains \()(?:[^\n]*(\)\.(?:\]| \(SQLSTATE ))|.*?(\)\.\n)|.*(\)\.(?:\\?["']|\z))|.*)"#;
 /// The key that PostgreSQL or MySQL has found, or missed, in a table.
 const KEY: &str = r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)";
 const DUPLICATE_ENTRY: &str = r"(?s)(\bDuplicate entry \\?').*?(\\?' for key|\z)";
+/// A job's own text for its producer can begin with the same words.
+const WHOLE_DUPLICATE_ENTRY: &str = r"(?s)(\bDuplicate entry \\?').*?(\\?' for key)";
+/// The values that PostgreSQL cannot convert. They can come from a column as well as from the payload.
+const BAD_INPUT: &str = r#"(?s)((?:invalid input (?:syntax|value) for|malformed \w+ literal|field value out of range)[^:\n]*: \\?").*?("\n|"?\z)"#;
+const OUT_OF_RANGE: &str = r#"(\bvalue \\?").*(" is out of range)"#;
+const BAD_JSON: &str = r"(\bJSON data, line [0-9]+: ).*()";
 
-static STORED_VALUES: LazyLock<[Pattern; 3]> = LazyLock::new(|| [ROW, KEY, DUPLICATE_ENTRY].map(Pattern::new));
+static STORED_VALUES: LazyLock<[Pattern; 6]> =
+    LazyLock::new(|| [ROW, KEY, WHOLE_DUPLICATE_ENTRY, BAD_INPUT, OUT_OF_RANGE, BAD_JSON].map(Pattern::new));
 
 pub(super) static PARAMETERS: LazyLock<[Pattern; 5]> = LazyLock::new(|| {
     [
@@ -38,9 +46,9 @@ pub(super) static VALUES: LazyLock<[Pattern; 10]> = LazyLock::new(|| {
         KEY,
         DUPLICATE_ENTRY,
         r"(?s)(Failing row contains \().*?(\)\.\n|\z)",
-        r#"(?s)((?:invalid input (?:syntax|value) for|malformed \w+ literal|field value out of range)[^:\n]*: \\?").*?("\n|"?\z)"#,
-        r#"(\bvalue \\?").*(" is out of range)"#,
-        r"(\bJSON data, line [0-9]+: ).*()",
+        BAD_INPUT,
+        OUT_OF_RANGE,
+        BAD_JSON,
         // libpq shows the place of an error in the statement, into which psycopg2 and Django write the parameters.
         r"(\bLINE [0-9]+: ).*()",
         // serde
@@ -64,7 +72,7 @@ pub fn refused_values(text: &str) -> Cow<'_, str> {
     between(text, &*VALUES)
 }
 
-/// Masks the rows and keys that an error quotes from a table, for a reader who may only push. An error of 0.8.0 or
+/// Masks the rows, keys and values that an error quotes from a table, for a reader who may only push. An error of 0.8.0 or
 /// earlier can have a row.
 pub fn stored_values(text: &str) -> Cow<'_, str> {
     between(text, &*STORED_VALUES)
@@ -97,6 +105,8 @@ mod tests {
             ("DETAIL:  Failing row contains (", "1, Ada (x)., null", ")."),
             ("detail: Some(\"Failing row contains (", "1, Ada", ").\"), hint: None"),
             ("Failing row contains (", "1, Ada (x)., cut he", ""),
+            ("Detail: Failing row contains (", "1, Ada", ").] [insert into item]\n\tat shop.Import.run(Import.java:7)"),
+            ("Failing row contains (", "1, Ada", "). (SQLSTATE 23502) while importing"),
             ("Error: Failed query: select $1\nparams: ", "Ada\nLovelace,7", "\n    at run (/srv/a.js:3:14)"),
             (
                 "Invalid `prisma.a.create()` invocation:\n\n{\n",
@@ -131,6 +141,16 @@ mod tests {
             assert_eq!(refused_values(&text), format!("{before}{REDACTED}{after}"));
             assert_eq!(error_text(&text), text);
         }
+    }
+
+    #[test]
+    fn a_producer_reads_no_duplicate_key_but_a_similar_text_of_its_job() {
+        assert_eq!(
+            stored_values("Duplicate entry 'ada' for key 'name'"),
+            "Duplicate entry '[REDACTED]' for key 'name'"
+        );
+        let own = "Duplicate entry 'A-7' in line 12 of your file";
+        assert_eq!(stored_values(own), own);
     }
 
     #[test]

@@ -114,3 +114,8 @@ pub fn is_id(name: &str) -> bool {
     let last = words(name).filter(|word| !matches!(word.get(), b"number" | b"no")).last();
     last.is_some_and(|word| matches!(word.get(), b"id" | b"ids" | b"order" | b"invoice" | b"tracking"))
 }
+
+/// Returns whether a name, such as `job_type`, says that its value is the name of a type, such as `auth:send_code`.
+pub fn is_type(name: &str) -> bool {
+    words(name).last().is_some_and(|word| word.get() == b"type")
+}

@@ -54,7 +54,8 @@ fn secrets_within_strings_are_replaced() {
 
 #[test]
 fn ordinary_payloads_stay_as_they_are() {
-    let payload = r#"{"job_type": "reset_password", "id": "0190c7a2-4111-7111-8111-111111111111", "email": "ada@example.com",
+    let payload = r#"{"job_type": "auth:reset_password", "file": "uploads/pk_customer_orders.csv",
+        "id": "0190c7a2-4111-7111-8111-111111111111", "email": "ada@example.com",
         "sha256": "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08", "commit": "a4111111111111111bcdef0123456789abcdef01",
         "charge": "ch_3MmlLrLkdIwHu7ix0snN0B15", "ulid": "01ARZ3NDEKTSV4RRFFQ69G5FAV", "idempotency_key": "order-7", "key": "a/b.png",
         "url": "https://shop.example:8443/a@2x.png?page=2", "cursor": "eyJwYWdlIjoyLCJzaXplIjo1MH0", "at": "2027-01-05T10:00:00.123456Z",

@@ -25,9 +25,11 @@ pub fn mask(text: &str, field: &str) -> Option<String> {
             digits += usize::from(bytes[at].is_ascii_digit());
             at += 1;
         }
-        if let Some(key) = known_keys::find(&text[start..at]) {
+        // A name such as `pk_customer_orders` is no key.
+        let is_random = || digits > 0 || bytes[start..at].iter().any(u8::is_ascii_uppercase);
+        if let Some(key) = known_keys::find(&text[start..at]).filter(|_| is_random()) {
             edits.replace(start + key..at, REDACTED);
-        } else if let Some(secret) = announced_secret(text, start..at) {
+        } else if let Some(secret) = announced_secret(text, start..at).filter(|_| !names::is_type(field)) {
             at = secret.end;
             edits.replace(secret, REDACTED);
         } else if digits >= 4 {
