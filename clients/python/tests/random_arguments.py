@@ -232,7 +232,9 @@ class Generator:
 
         def sample() -> Sample:
             keys = self._random.sample(SCALARS[key], self._random.randrange(3))
-            return _built(lambda members: shape(dict(zip(keys, members, strict=True))), [member] * len(keys))
+            built = _built(lambda members: shape(dict(zip(keys, members, strict=True))), [member] * len(keys))
+            may_be_reordered = shape is collections.OrderedDict and len(keys) > 1
+            return dataclasses.replace(built, is_ordinary=False) if may_be_reordered else built
 
         return Kind(annotation, sample)
 

@@ -105,7 +105,7 @@ class FrozenTime(datetime):
         (defaultdict[str, Decimal], defaultdict(Decimal, a=Decimal(5)), SAME),
         (defaultdict[str, list[date]], defaultdict(list, a=[date.min]), SAME),
         (defaultdict[str, defaultdict[int, int]], defaultdict(lambda: defaultdict(int)), SAME),
-        (OrderedDict[str, Decimal], OrderedDict(zz=Decimal(5), a=Decimal(6)), SAME),
+        (OrderedDict[str, Decimal], OrderedDict(a=Decimal(6), zz=Decimal(5)), SAME),
         (deque[UUID], deque([uuid4()]), SAME),
         (Money, Money("1.50"), SAME),
         (bytearray, bytearray(b"ab"), SAME),
@@ -122,6 +122,7 @@ class FrozenTime(datetime):
         (RootModel[list[int]], [1], RootModel[list[int]]([1])),
         (Box[Refund], Box(content=Refund(7)), Box[Refund](content=Refund(7))),
         (Letter, Letter(), SAME),
+        (set[tuple[int, int]], [[n, n] for n in range(3)], {(0, 0), (1, 1), (2, 2)}),
         (Annotated[dict[str, Any] | Comment, Field()], {"text": "a"}, SAME),
         (Refund, {"order": 7, "cents": None}, Refund(7)),
     ],
@@ -129,6 +130,20 @@ class FrozenTime(datetime):
 )
 def test_a_healthy_argument_arrives(annotation: Any, argument: Any, expected: Any) -> None:
     assert snapshot(arrival(annotation, argument)) == snapshot(argument if expected is SAME else expected)
+
+
+def test_a_schedule_may_be_added_before_a_class_of_its_annotations_is_defined(monkeypatch: pytest.MonkeyPatch) -> None:
+    @dataclass
+    class Report:
+        refund: "DefinedLater | None" = None  # noqa: F821
+
+    task, arrived = taking(Report)
+    task.add_cron("nightly", "0 3 * * *", Report())
+    monkeypatch.setitem(globals(), "DefinedLater", Refund)
+    with capture() as jobs:
+        task.enqueue(jobs.connection, Report(Refund(7)))
+        jobs.run()
+    assert arrived == [Report(Refund(7))]
 
 
 @pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
@@ -176,6 +191,7 @@ class Keyed(BaseModel):
         (Size | str, Size.SMALL, "`x` has the type Size, but would arrive as str"),
         (dict[str, Any] | Comment, {"text": "a"}, "`x` has the type dict, but would arrive as Comment"),
         (dict[int | str, str], {1: "a", "1": "b"}, "`x`: a dict has two keys with the same text"),
+        (OrderedDict[str, int], OrderedDict(zz=1, a=2), "`x` would arrive in another order"),
         (Box[OrderedDict], Box[OrderedDict](content=OrderedDict(zz=1, a=2)), "`x.content` would arrive in another"),
         (date, datetime(2030, 1, 1), "`x` does not fit the type date"),
         (str, None, "`x` does not fit the type str"),

@@ -109,6 +109,7 @@ const HEALTHY: [Schema, unknown, unknown][] = [
   ],
   [z.record(z.string(), z.int()).transform((all) => new Map(Object.entries(all))), { a: 1 }, new Map([["a", 1]])],
   [order.loose(), { order: 7, cents: 5 }, { order: 7, cents: 5 }],
+  [order.extend({ old: z.unknown() }).transform(({ order }) => ({ order })), { order: 7, old: "x" }, { order: 7 }],
   [kinds, { kind: "part", order: 7, cents: 5 }, { kind: "part", order: 7, cents: 5 }],
   [
     inPlace((all) => Object.assign(all, { cents: Number(all.euros) * 100 }) && delete all.euros),

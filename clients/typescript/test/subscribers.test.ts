@@ -37,6 +37,8 @@ test("a subscriber is refused if it would take events from another handler of it
   await subscribeUntil(new Subscriber({ queue, group: "g" }).on("a", handler), async () => {
     for (const type of ["a", "*"]) await assert.rejects(run(subscriber("g", type)), /a group of its own/);
     for (const healthy of [subscriber("g", "a", handler), subscriber("g", "b"), subscriber("h", "a")]) await run(healthy);
+    const otherTenant = { connectionString: url, options: "-c queen.tenant=00000000-0000-0000-0000-000000000002" };
+    await subscriber("g", "a").run(otherTenant, { signal: new AbortController().signal });
     return true;
   });
   await run(subscriber("g", "a"));

@@ -155,6 +155,7 @@ pub fn parse_run_id(text: &str) -> Option<(&str, i64)> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

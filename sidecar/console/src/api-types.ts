@@ -1946,7 +1946,7 @@ export interface DeadLetterRecord {
         [k: string]: unknown
     } | null
     traceparent: string | null
-    redaction: "none" | "redacted" | "encrypted"
+    redaction: "none" | "masked" | "redacted" | "encrypted"
     status: "pending" | "approved" | "replayed" | "discarded"
     hops: number
     job: string | null

@@ -91,9 +91,10 @@ def _event_of(job: Context) -> Iterator[None]:
 
 
 def _without_variables(event: Any, _: object) -> Any:
-    """The SDK adds local variables by default, and those of a job and its worker have the decrypted payload."""
-    for part in ("exception", "threads"):
-        for value in event.get(part, {}).get("values", ()):
-            for frame in (value.get("stacktrace") or {}).get("frames", ()):
-                frame.pop("vars", None)
+    """Remove the local variables that the SDK adds by default, because they have the decrypted payload."""
+    for exception in event.get("exception", {}).get("values", ()):
+        for frame in (exception.get("stacktrace") or {}).get("frames", ()):
+            frame.pop("vars", None)
+    # The SDK would later add the worker's own stack to an event without threads.
+    event.setdefault("threads", {"values": []})
     return event

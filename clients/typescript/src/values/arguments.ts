@@ -33,9 +33,10 @@ function refuseDropped(
   job: string,
   schema: Schema,
   output: unknown,
-  findSuspects: (output: unknown) => Path[],
+  findAll: (output: unknown) => Path[],
   copy: () => unknown,
 ): unknown {
+  const findSuspects = (value: unknown) => findAll(value).filter((path) => !isDeclared(schema, path));
   if (output instanceof Promise) {
     return output.then(async (value) => {
       const suspects = findSuspects(value);
@@ -46,6 +47,12 @@ function refuseDropped(
   const suspects = findSuspects(output);
   if (suspects.length > 0) refuse(job, runAtOnce(schema, findDropped(suspects, copy, output)));
   return output;
+}
+
+/** Zod lists the arguments that a transform gets. It may ignore one on purpose, such as an argument of older jobs. */
+function isDeclared(schema: Schema, path: Path): boolean {
+  const { shape } = Object(Object(schema).in);
+  return path.length === 1 && isObject(shape) && Object.hasOwn(shape, path[0] as string);
 }
 
 /** An `enqueue` with a synchronous schema must not wait. Zod answers with a promise if a transform throws. */

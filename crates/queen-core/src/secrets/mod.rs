@@ -1,6 +1,7 @@
 //! Keeps secrets out of stored data: masking, redaction and encryption.
 
 pub mod envelope;
+mod field_names;
 pub mod file_cipher;
 pub mod mask;
 pub mod redact;

@@ -41,7 +41,7 @@ def encode_argument(
         if is_json(value) and declared.fits(value):
             return dump(value)
         try:
-            text = encode(value, keeps_order=declared.has_ordered_dict)
+            text = encode(value)
         except TypeError:
             text = own()(value)
     except (TypeError, ValueError) as error:

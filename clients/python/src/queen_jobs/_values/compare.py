@@ -5,11 +5,12 @@ as a dataclass. `==` cannot decide that, and a class may have none. No error quo
 """
 
 from collections import OrderedDict, defaultdict, deque
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from itertools import chain
 from typing import Any, NoReturn
 from uuid import UUID
 
@@ -55,7 +56,7 @@ class _Comparison:
             return
         kind, new_kind = type(sent), type(arrived)
         may_change = may_change or (declared.has_rules and not self._around)
-        if may_change and kind in JSON_SCALARS:
+        if may_change and (kind in JSON_SCALARS or (isinstance(sent, str) and not isinstance(sent, Enum))):
             return
         if isinstance(sent, time) and sent.tzinfo is not None and sent.utcoffset() is None:
             raise DifferenceError(f"field `{path}` would lose its time zone; pass the name of the zone beside the time")
@@ -171,13 +172,11 @@ class _Comparison:
             _refuse_value(path)
 
     def _set(self, sent: Any, arrived: Set[Any], declared: Declared, path: str, *, may_change: bool) -> None:
-        equals = {element: [element] for element in arrived}
+        # An element has the JSON of its counterpart, unless a conversion has changed that. Only then is it searched.
+        by_json = {_json_of(element): [element] for element in arrived}
         for element in sent:
-            candidates: Collection[Any] = arrived
-            with suppress(TypeError):
-                candidates = equals.get(element, arrived)
             difference = None
-            for candidate in candidates:
+            for candidate in chain(by_json.get(_json_of(element), ()), arrived):
                 try:
                     self.values(element, candidate, declared, path, may_change=may_change)
                     break
@@ -196,6 +195,12 @@ def _is_same(sent: Any, arrived: Any) -> bool:
     if kind is list:
         return len(sent) == len(arrived) and all(map(_is_same, sent, arrived))
     return bool(sent == arrived) if kind in _SIMPLE else kind is Decimal and str(sent) == str(arrived)
+
+
+def _json_of(value: object) -> str | None:
+    with suppress(TypeError, ValueError):
+        return encode(value)
+    return None
 
 
 def _check_new_type(sent: Any, arrived: Any, declared: Declared, path: str) -> None:

@@ -23,7 +23,7 @@ from .._common.log import logger, printable
 from .declared import DICTS, LISTS, Declared
 from .encode import class_type_of, encode
 from .number_texts import NumberTexts
-from .pydantic import belongs_to_pydantic, is_table, meant_by, with_decimal_texts
+from .pydantic import adapter_for, belongs_to_pydantic, forget_fields, is_table, meant_by, with_decimal_texts
 from .records import Unreadable, fields_of, is_typed_dict, with_type_arguments
 
 _NUMBER = r"(\d+(?:\.\d+)?)"
@@ -111,6 +111,7 @@ class Parameters:
     def forget_annotations(self) -> None:
         """Read the annotations again when they are next needed."""
         self._declared.clear()
+        forget_fields()
 
     def _read(self, name: str) -> Any:
         names = getattr(inspect.unwrap(self._function), "__globals__", {})
@@ -208,9 +209,6 @@ def _convert_or_raise(value: Any, annotation: Any, path: str) -> Any:
 def _convert_mapping(value: Any, kind: type, arguments: tuple[Any, ...], path: str) -> Any:
     keys, members = (*arguments, Any, Any)[:2]
     place = f"{path}[…]"
-    if kind is OrderedDict and isinstance(value, list):
-        pairs = (_expect(pair, list) for pair in value)
-        return OrderedDict((_convert(key, keys, place), _convert(member, members, place)) for key, member in pairs)
     items = _expect(value, dict).items()
     converted = {_convert_key(key, keys, path): _convert(member, members, place) for key, member in items}
     return defaultdict(_default_factory(members), converted) if kind is defaultdict else _MAPPINGS[kind](converted)
@@ -302,14 +300,14 @@ def _default_of(record: type, name: str) -> object:
 
 
 def _validate(value: Any, annotation: Any, path: str) -> Any:
-    from pydantic import TypeAdapter, ValidationError
+    from pydantic import ValidationError
 
     exact = with_decimal_texts(value, annotation, _number_texts.get())
     try:
         if is_table(annotation):
             return annotation.model_validate(exact)
         # From JSON, because a strict model accepts a text for a UUID or a time only there.
-        return TypeAdapter(annotation).validate_json(json.dumps(exact), by_alias=True, by_name=True)
+        return adapter_for(annotation).validate_json(json.dumps(exact), by_alias=True, by_name=True)
     except ValidationError as error:
         first = error.errors()[0]
     # `publish` writes the class attribute `type`, which is no field.

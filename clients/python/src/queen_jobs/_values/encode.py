@@ -3,7 +3,6 @@
 import dataclasses
 import json
 import re
-from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from datetime import date, time, timedelta
@@ -44,18 +43,15 @@ def is_json(value: Any) -> bool:
     return JSON_SCALARS.issuperset(map(type, value)) or all(map(is_json, value))
 
 
-def encode(value: object, dumper: Dumper | None = None, *, keeps_order: bool = False) -> str:
-    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none.
-
-    `jsonb` sorts the keys of an object, so `keeps_order` writes each `OrderedDict` as a list of pairs.
-    """
+def encode(value: object, dumper: Dumper | None = None) -> str:
+    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none."""
     text = None
     if dumper is not None:
         with suppress(TypeError):
             text = bytes(dumper.dump(Jsonb(value)) or b"").decode()
     if text:
         return _for_jsonb(text)
-    return dump(value if is_json(value) else _plain(value, keeps_order=keeps_order))
+    return dump(value if is_json(value) else _plain(value))
 
 
 def dump(plain: object) -> str:
@@ -162,7 +158,7 @@ def _keep_float(match: re.Match[str]) -> str:
     return digits if "." in digits else f"{digits}.0"
 
 
-def _plain(value: Any, *, is_event: bool = False, keeps_order: bool = False) -> Any:
+def _plain(value: Any, *, is_event: bool = False) -> Any:
     kind = type(value)
     if kind in JSON_SCALARS or (kind is list and JSON_SCALARS.issuperset(map(type, value))):
         return value
@@ -181,21 +177,16 @@ def _plain(value: Any, *, is_event: bool = False, keeps_order: bool = False) -> 
             with suppress(UnicodeDecodeError):
                 return value.decode()
             raise ValueError("a job can have bytes only if they are UTF-8; encode others, for example as Base64")
-        case OrderedDict() if keeps_order:
-            return [_plain(pair, keeps_order=True) for pair in value.items()]
         case Mapping():
-            plain = {
-                _plain_key(key): _plain(member, is_event=is_event, keeps_order=keeps_order)
-                for key, member in value.items()
-            }
+            plain = {_plain_key(key): _plain(member, is_event=is_event) for key, member in value.items()}
             if len(plain) < len(value):
                 raise TypeError("a dict has two keys with the same text in JSON, so one of its members would be lost")
             return plain
         case Sequence() | Set():
-            return [_plain(element, is_event=is_event, keeps_order=keeps_order) for element in value]
+            return [_plain(element, is_event=is_event) for element in value]
     if hasattr(kind, "__dataclass_fields__"):
         fields = (field.name for field in dataclass_fields(kind) if field.init or is_event)
-        return {name: _plain(getattr(value, name), is_event=is_event, keeps_order=keeps_order) for name in fields}
+        return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
     if hasattr(type(value), "model_dump"):
         dumped = _dump_to_python(value)
         json.dumps(dumped, default=_refuse_secret, skipkeys=True)

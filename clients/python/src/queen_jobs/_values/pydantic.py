@@ -13,7 +13,7 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, ForwardRef, Literal, NotRequired, Required, Union, get_args, get_origin
 
 from .number_texts import NumberTexts
-from .records import annotations_with_rules, fields_of, with_type_arguments
+from .records import annotations_with_rules, fields_of, has_readable_annotations, with_type_arguments
 
 _SEEN = object()
 """Stands among the types of a value that code of the program sees first."""
@@ -77,6 +77,29 @@ def _search(annotation: Any, wanted: type) -> bool | None:
         found += [part for part in parts if part not in found]
     # pydantic may resolve a name later.
     return None if any(isinstance(one, str | ForwardRef) for one in found) else False
+
+
+def forget_fields() -> None:
+    """Read the annotations of all classes again, because a name in them may be defined later."""
+    for function in (has_readable_annotations, fields_of, annotations_with_rules, _search, _cached_adapter):
+        function.cache_clear()
+
+
+def adapter_for(annotation: Any) -> Any:
+    """Return pydantic's `TypeAdapter`. Building one takes far longer than validating a value."""
+    try:
+        hash(annotation)
+    except TypeError:
+        return _cached_adapter.__wrapped__(annotation, "")
+    # Two unions with the same types in another order are equal.
+    return _cached_adapter(annotation, str(get_args(annotation)))
+
+
+@lru_cache(maxsize=1024)
+def _cached_adapter(annotation: Any, _order: str) -> Any:
+    from pydantic import TypeAdapter
+
+    return TypeAdapter(annotation)
 
 
 def meant_by(alias: Any) -> Any:

@@ -41,7 +41,7 @@ def is_typed_dict(kind: Any) -> bool:
 
 
 @cache
-def _has_readable_annotations(kind: Any) -> bool:
+def has_readable_annotations(kind: Any) -> bool:
     """Return false if an annotation names a class that is imported only for type checkers, for example."""
     try:
         get_type_hints(kind)
@@ -61,7 +61,7 @@ def fields_of(kind: Any) -> dict[str, tuple[Any, bool]]:
         required = dict.fromkeys(kind.__required_keys__ | kind.__optional_keys__, False)
     else:
         required = {name: name not in kind._field_defaults for name in getattr(kind, "_fields", ())}
-    if _has_readable_annotations(kind):
+    if has_readable_annotations(kind):
         annotations = get_type_hints(kind)
     else:
         annotations = {name: _resolve_alone(kind, name) for name in required}
@@ -71,7 +71,7 @@ def fields_of(kind: Any) -> dict[str, tuple[Any, bool]]:
 @cache
 def annotations_with_rules(kind: Any) -> dict[str, Any]:
     """Return the annotation of each field, with its `Annotated` if all can be read."""
-    whole = get_type_hints(kind, include_extras=True) if _has_readable_annotations(kind) else {}
+    whole = get_type_hints(kind, include_extras=True) if has_readable_annotations(kind) else {}
     return {name: whole.get(name, declared) for name, (declared, _) in fields_of(kind).items()}
 
 

@@ -53,9 +53,10 @@ export class Servers {
     }));
   }
 
-  /** The same for all workers that name the same servers and database. */
+  /** The same for all workers that name the same servers and database. The login and its options choose the tenant. */
   get identity(): string {
-    return JSON.stringify(this.#configs.map(({ host, port, database }) => `${host} ${port} ${database}`).sort());
+    const places = this.#configs.map((one) => [one.host, one.port, one.database, one.user, one.options].join(" "));
+    return JSON.stringify(places.sort());
   }
 
   inOrder(): ClientConfig[] {

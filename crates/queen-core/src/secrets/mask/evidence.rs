@@ -2,7 +2,7 @@
 
 use super::ordinary::is_ordinary;
 use super::paths::is_word;
-use crate::secrets::viewer::names;
+use crate::secrets::field_names;
 
 /// Words that are kept after the name of an exception. Any other word in lower case could be a password.
 const EXPLANATIONS: [&str; 22] = [
@@ -55,7 +55,8 @@ pub fn is_no_credential(name: &str, value: &str, after: &str) -> bool {
 fn is_about_text_tokens(name: &str, value: &str) -> bool {
     let name = name.trim_end().trim_end_matches(" is").trim_end_matches(" was");
     let number = value.trim_end_matches([')', ']', '}', '.', ':', '\\', '"', '\'']);
-    names::is_count(name, number) || (name.to_ascii_lowercase().contains("tokenizer") && !names::is_secret(name))
+    field_names::is_count(name, number)
+        || (name.to_ascii_lowercase().contains("tokenizer") && !field_names::is_secret(name))
 }
 
 /// Returns whether a word is the name of an exception, such as `TimeoutError` or `java.io.IOException`.

@@ -5,7 +5,7 @@
 
 use super::ordinary::is_ordinary;
 use super::{Pattern, REDACTED, Searched, evidence};
-use crate::secrets::viewer::names;
+use crate::secrets::field_names;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
@@ -52,7 +52,7 @@ pub fn mask(text: &str) -> Option<Cow<'_, str>> {
             Keyword::Clear
         };
         let begins_cause = text[end..].starts_with(": ") && evidence::is_exception(&text[start..end]);
-        let is_count = names::is_count(&text[found.get_match().start()..between.start()], &text[start..end]);
+        let is_count = field_names::is_count(&text[found.get_match().start()..between.start()], &text[start..end]);
         if !begins_cause && !is_count && is_secret(&text[start..end], keyword) {
             out.push_str(&text[copied..between.start()]);
             // Also mask the words between the keyword and the secret, because they can contain another secret.

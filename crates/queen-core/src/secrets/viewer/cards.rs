@@ -3,7 +3,7 @@
 //! Every tenth id has a valid check digit. So a number also needs the first digits and the length of a card scheme,
 //! unless its field or the text before it names a card.
 
-use super::names;
+use crate::secrets::field_names;
 use crate::secrets::mask::cards::{CARD_DIGITS, has_luhn_checksum, names_card};
 
 /// Returns whether a JSON number is a card number.
@@ -43,7 +43,7 @@ pub fn end_of_card(text: &str, start: usize, field: &str) -> Option<usize> {
 
 fn is_card(digits: &[u8], before: &str, field: &str) -> bool {
     has_luhn_checksum(digits)
-        && (names_card(field) || names_card(before) || (has_scheme(digits) && !names::is_id(field)))
+        && (names_card(field) || names_card(before) || (has_scheme(digits) && !field_names::is_id(field)))
 }
 
 fn has_scheme(digits: &[u8]) -> bool {

@@ -4,9 +4,9 @@
 //! a secret is replaced. The JSON is read once, without recursion, and copied only if something changes.
 
 mod cards;
-pub(super) mod names;
 mod text;
 
+use super::field_names;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -71,13 +71,13 @@ fn mask_fields(json: &str, hidden: &[&str]) -> Option<String> {
                     at = skip_space(bytes, at + 1);
                     field = content;
                     let name = if field.eq_ignore_ascii_case("value") { &label } else { &field };
-                    let has_secret_name = names::is_secret(name) || hidden.contains(&&**name);
-                    has_secret_name
-                        .then(|| at..end_of_value(bytes, at))
-                        .filter(|value| !names::is_harmless_value(name, json.get(value.clone()).unwrap_or_default()))
+                    let has_secret_name = field_names::is_secret(name) || hidden.contains(&&**name);
+                    has_secret_name.then(|| at..end_of_value(bytes, at)).filter(|value| {
+                        !field_names::is_harmless_value(name, json.get(value.clone()).unwrap_or_default())
+                    })
                 } else {
                     label = content;
-                    second_of_pair(bytes, start, at).filter(|_| names::is_secret(&label))
+                    second_of_pair(bytes, start, at).filter(|_| field_names::is_secret(&label))
                 };
                 if let Some(value) = secret {
                     at = value.end;

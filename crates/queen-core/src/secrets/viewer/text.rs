@@ -1,6 +1,7 @@
 //! Finds card numbers and credentials within a string of a payload, in one pass over its words.
 
-use super::{Edits, cards, names};
+use super::{Edits, cards};
+use crate::secrets::field_names;
 use crate::secrets::mask::{REDACTED, known_keys};
 use std::ops::Range;
 
@@ -29,7 +30,7 @@ pub fn mask(text: &str, field: &str) -> Option<String> {
         let is_random = || digits > 0 || bytes[start..at].iter().any(u8::is_ascii_uppercase);
         if let Some(key) = known_keys::find(&text[start..at]).filter(|_| is_random()) {
             edits.replace(start + key..at, REDACTED);
-        } else if let Some(secret) = announced_secret(text, start..at).filter(|_| !names::is_type(field)) {
+        } else if let Some(secret) = announced_secret(text, start..at).filter(|_| !field_names::is_type(field)) {
             at = secret.end;
             edits.replace(secret, REDACTED);
         } else if digits >= 4 {
@@ -82,7 +83,7 @@ fn announced_secret(text: &str, word: Range<usize>) -> Option<Range<usize>> {
 fn assigned_secret(name: &str, rest: &str) -> Option<Range<usize>> {
     let bytes = rest.as_bytes();
     let mut at = length_until(bytes, |b| !matches!(b, b'\\' | b'"' | b'\'' | b' '));
-    if !matches!(bytes.get(at), Some(b':' | b'=')) || !names::is_secret(name) {
+    if !matches!(bytes.get(at), Some(b':' | b'=')) || !field_names::is_secret(name) {
         return None;
     }
     at += length_until(&bytes[at..], |b| !b":=> ".contains(&b));
@@ -92,13 +93,13 @@ fn assigned_secret(name: &str, rest: &str) -> Option<Range<usize>> {
         let start = at + quote.len();
         let is_closing = |(end, _): &(usize, &str)| bytes[start + end - 1] != b'\\';
         let end = rest[start..].match_indices(quote).find(is_closing).map_or(rest.len(), |(end, _)| start + end);
-        return (!names::is_count(name, &rest[start..end])).then_some(start..end);
+        return (!field_names::is_count(name, &rest[start..end])).then_some(start..end);
     }
     let is_header = ["authorization", "cookie"].iter().any(|header| name.to_ascii_lowercase().ends_with(header));
     let takes_line = is_header || (matches!(bytes.get(at), Some(b'{' | b'[')) && !rest[at..].starts_with(REDACTED));
     let ends: &[u8] = if takes_line { b"\r\n" } else { b"\r\n\t ,;&\"'}" };
     let end = at + length_until(&bytes[at..], |b| ends.contains(&b));
-    (takes_line || !names::is_harmless_value(name, &rest[at..end])).then_some(at..end)
+    (takes_line || !field_names::is_harmless_value(name, &rest[at..end])).then_some(at..end)
 }
 
 fn length_until(bytes: &[u8], is_end: impl Fn(u8) -> bool) -> usize {
