@@ -9642,8 +9642,7 @@ BEGIN
                    SELECT coalesce(json_agg(json_build_object(
                               'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
-                              'pausedReason', queen.shown_to_caller(to_jsonb(s.pause_reason)) #>> '{}',
-                              'due', l.due, 'reason', l.reason, 'workers', l.workers,
+                              'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
                               'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid)
                                   || jsonb_strip_nulls(jsonb_build_object('blockOnDeadLetter', s.options::jsonb -> 'blockOnDeadLetter',
@@ -11418,7 +11417,7 @@ BEGIN
                 'by', (SELECT e.actor FROM queen.dlq_event e
                         WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
                           AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
-                'text', queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}')
+                'text', g.pause_reason)
        FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10);
 END
 $$;
@@ -12261,7 +12260,7 @@ REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
 -- Arguments:
 --   path  The path as the user has written it.
 -- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false;
---         it is too long, or has more than two **, more than 20 commas, or an exponent above 999).
+--         it is too long, or has more than two ** or keyvalue(), several lists of subscripts, 21 commas, or an exponent above 999).
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
@@ -12289,14 +12288,17 @@ BEGIN
         RAISE EXCEPTION 'the payload filter never reads the payload, so it would select all or nothing; compare a field, '
                         'as in $.order == 1040, or all values, as in $.** == "acme"' USING ERRCODE = '22023';
     END IF;
-    -- Each ** and each list of subscripts multiplies the values, and nothing can interrupt PostgreSQL while it compares two sets.
+    -- Each **, list of subscripts and keyvalue() multiplies the values, and nothing can interrupt PostgreSQL while it compares two sets.
     IF regexp_count(skeleton, '[*][*]') > 2 THEN
         RAISE EXCEPTION 'the payload filter must have at most two **; name the fields, or test several values behind one **, '
                         'as in exists($.** ? (@ == 1 || @ == 2))' USING ERRCODE = '22023';
     END IF;
-    IF regexp_count(skeleton, ',') > 20 THEN
-        RAISE EXCEPTION 'the payload filter must have at most 20 commas between subscripts; use a range, as in $.items[0 to 30]'
-              USING ERRCODE = '22023';
+    IF regexp_count(skeleton, ',') > 20 OR skeleton ~ ',.*[][].*,' THEN
+        RAISE EXCEPTION 'the payload filter must have at most one list of subscripts, with at most 20 commas; use a range, '
+                        'as in $.items[0 to 30]' USING ERRCODE = '22023';
+    END IF;
+    IF regexp_count(skeleton, 'keyvalue') > 2 THEN
+        RAISE EXCEPTION 'the payload filter must have at most two keyvalue()' USING ERRCODE = '22023';
     END IF;
     RETURN path::jsonpath;
 EXCEPTION WHEN syntax_error THEN
@@ -13303,7 +13305,7 @@ REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Inherits: replay_plans, discard_requests, consumer_groups since 0.9.0
+-- Inherits: replay_plans, discard_requests since 0.9.0
 CREATE FUNCTION queen.shown_to_caller(data jsonb)
     RETURNS jsonb
     LANGUAGE c STABLE STRICT PARALLEL UNSAFE
@@ -14109,7 +14111,7 @@ SELECT g.name AS consumer_group,
        d.settled,
        g.conflation,
        g.paused_at,
-       queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}' AS pause_reason,
+       g.pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
          WHERE m.gid = g.gid AND m.cause = 'deleted_unread')

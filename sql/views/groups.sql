@@ -27,7 +27,7 @@ SELECT g.name AS consumer_group,
        d.settled,
        g.conflation,
        g.paused_at,
-       queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}' AS pause_reason,
+       g.pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
          WHERE m.gid = g.gid AND m.cause = 'deleted_unread')

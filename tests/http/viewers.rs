@@ -62,7 +62,7 @@ async fn no_route_shows_a_secret_to_a_read_only_token() {
         }
     }
     let routes = "dlq dlq/discard-requests dlq/events dlq/export dlq/failures dlq/list dlq/plans dlq/plans/{id} \
-                  dlq/plans/{id}/repair dlq/stats dlq/{id} jobs/matching jobs/{queue}/{messageId} jobs/{queue}/{messageId}/result \
+                  dlq/plans/{id}/repair dlq/{id} jobs/matching jobs/{queue}/{messageId} jobs/{queue}/{messageId}/result \
                   messages messages/life messages/tail messages/{partitionId}/{transactionId} \
                   resources/queues/{queue}/key-history timers/{queue}/{timerKey} traces/by-name/{traceName} \
                   traces/{partitionId}/{transactionId}";

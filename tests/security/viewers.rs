@@ -82,9 +82,9 @@ async fn no_function_or_view_shows_a_secret_or_its_hash_to_a_viewer() {
     assert_eq!(showing(&viewer, &hidden).await, BTreeSet::new());
 
     rows(&admin, "SET ROLE queen_operator").await;
-    let with_secrets = "consumer_groups discard_requests dlq dlq_events dlq_export_v2 dlq_failures_v2 dlq_list_json dlq_list_v2 dlq_plan_repair \
+    let with_secrets = "discard_requests dlq dlq_events dlq_export_v2 dlq_failures_v2 dlq_list_json dlq_list_v2 dlq_plan_repair \
                         dlq_plan_status dlq_record_json flow_members job job_result key_history list_jobs message message_life \
-                        messages messages_at queue_status read replay_plans timer traces traces_by_name";
+                        messages messages_at read replay_plans timer traces traces_by_name";
     assert_eq!(Vec::from_iter(showing(&admin, &SECRETS).await).join(" "), with_secrets, "operators see everything");
     rows(&admin, "SET ROLE queen_viewer").await;
     assert_eq!(showing(&admin, &hidden).await, BTreeSet::new(), "SET ROLE counts, also within a definer");

@@ -88,8 +88,7 @@ BEGIN
                    SELECT coalesce(json_agg(json_build_object(
                               'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
-                              'pausedReason', queen.shown_to_caller(to_jsonb(s.pause_reason)) #>> '{}',
-                              'due', l.due, 'reason', l.reason, 'workers', l.workers,
+                              'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
                               'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid)
                                   || jsonb_strip_nulls(jsonb_build_object('blockOnDeadLetter', s.options::jsonb -> 'blockOnDeadLetter',

@@ -46,7 +46,7 @@ BEGIN
                 'by', (SELECT e.actor FROM queen.dlq_event e
                         WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
                           AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
-                'text', queen.shown_to_caller(to_jsonb(g.pause_reason)) #>> '{}')
+                'text', g.pause_reason)
        FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10);
 END
 $$;

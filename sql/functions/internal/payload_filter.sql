@@ -3,7 +3,7 @@
 -- Arguments:
 --   path  The path as the user has written it.
 -- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false;
---         it is too long, or has more than two **, more than 20 commas, or an exponent above 999).
+--         it is too long, or has more than two ** or keyvalue(), several lists of subscripts, 21 commas, or an exponent above 999).
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
@@ -31,14 +31,17 @@ BEGIN
         RAISE EXCEPTION 'the payload filter never reads the payload, so it would select all or nothing; compare a field, '
                         'as in $.order == 1040, or all values, as in $.** == "acme"' USING ERRCODE = '22023';
     END IF;
-    -- Each ** and each list of subscripts multiplies the values, and nothing can interrupt PostgreSQL while it compares two sets.
+    -- Each **, list of subscripts and keyvalue() multiplies the values, and nothing can interrupt PostgreSQL while it compares two sets.
     IF regexp_count(skeleton, '[*][*]') > 2 THEN
         RAISE EXCEPTION 'the payload filter must have at most two **; name the fields, or test several values behind one **, '
                         'as in exists($.** ? (@ == 1 || @ == 2))' USING ERRCODE = '22023';
     END IF;
-    IF regexp_count(skeleton, ',') > 20 THEN
-        RAISE EXCEPTION 'the payload filter must have at most 20 commas between subscripts; use a range, as in $.items[0 to 30]'
-              USING ERRCODE = '22023';
+    IF regexp_count(skeleton, ',') > 20 OR skeleton ~ ',.*[][].*,' THEN
+        RAISE EXCEPTION 'the payload filter must have at most one list of subscripts, with at most 20 commas; use a range, '
+                        'as in $.items[0 to 30]' USING ERRCODE = '22023';
+    END IF;
+    IF regexp_count(skeleton, 'keyvalue') > 2 THEN
+        RAISE EXCEPTION 'the payload filter must have at most two keyvalue()' USING ERRCODE = '22023';
     END IF;
     RETURN path::jsonpath;
 EXCEPTION WHEN syntax_error THEN

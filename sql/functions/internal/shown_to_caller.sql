@@ -7,7 +7,7 @@
 -- Tables: None.
 -- Locks: None.
 -- Read-only: yes
--- Inherits: replay_plans, discard_requests, consumer_groups since 0.9.0
+-- Inherits: replay_plans, discard_requests since 0.9.0
 CREATE FUNCTION queen.shown_to_caller(data jsonb)
     RETURNS jsonb
     LANGUAGE c STABLE STRICT PARALLEL UNSAFE

@@ -12,6 +12,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dlq_event;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
+use queen_core::secrets::viewer::mask_text;
 use queen_core::types::{Micros, Timestamp};
 use serde_json::json;
 use std::cell::RefCell;
@@ -22,7 +23,8 @@ const MAX_REASON_BYTES: usize = 500;
 /// Pauses a consumer group because an operator has asked for it. Returns `false` if the group is already paused or was
 /// dropped. The caller must have locked the group with [`subscription::lock_group`].
 pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Option<&str>) -> bool {
-    let reason = reason.map(|reason| cut(reason).to_owned());
+    // Viewers and alerts show the reason.
+    let reason = reason.map(|reason| cut(mask_text(reason).as_deref().unwrap_or(reason)).to_owned());
     let changed = subscription::pause(tables, group.gid, reason.as_deref());
     if changed {
         transaction::require_durable();

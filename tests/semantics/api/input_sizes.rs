@@ -125,7 +125,7 @@ async fn a_huge_error_is_cut() {
 
 /// Returns a database with a dead letter of `{"a": {"a": … 7}}`.
 async fn with_nested_payload(levels: usize) -> Db {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     let payload = format!(r#"repeat('{{"a":', {levels}) || 7 || repeat('}}', {levels})"#);
     db.run(&format!(
         r#"SELECT queen.push_items('[{{"queue":"q","transactionId":"a","payload":' || {payload} || '}}]')"#
@@ -158,7 +158,10 @@ async fn a_path_has_at_most_two_recursive_wildcards() {
     for (path, message) in [
         ("$.**.**.** == 7".to_owned(), "at most two **"),
         ("$.**{1} ? (@.** == $ . /* */ **)".to_owned(), "at most two **"),
-        (format!("${} == 7", "[0,0]".repeat(21)), "at most 20 commas"),
+        (format!("$[{}0] == 7", "0,".repeat(21)), "at most 20 commas"),
+        ("$[0,0][0,0] == 7".to_owned(), "at most one list"),
+        ("$[$[0,0],0] == 7".to_owned(), "at most one list"),
+        (format!("${} == 7", ".keyvalue()".repeat(3)), "at most two keyvalue()"),
         (format!(r#"$.a == "{}""#, "x".repeat(65_536)), "at most 65536 characters"),
     ] {
         for query in filters(&path) {
@@ -175,9 +178,9 @@ async fn a_path_is_stopped_when_it_needs_too_much_memory_for_one_payload() {
     for query in filters("$.** == 7") {
         assert_eq!(db.rows(&query).await, "1", "{query}");
     }
-    let [pairs, entries] = ["$.**.** == 7".to_owned(), format!("${} == 7", ".keyvalue()".repeat(11))];
-    for query in filters(&pairs).iter().chain(&filters(&entries)[..1]) {
-        assert_refused_early(&db, query, "the payload filter needs more than").await;
+    let pairs = "$.**.**[0,0,0,0] == 7";
+    for query in filters(pairs) {
+        assert_refused_early(&db, &query, "the payload filter needs more than").await;
     }
     // The timer's cancel is no user's, and hits nothing else.
     let caught = format!(
@@ -188,7 +191,7 @@ async fn a_path_is_stopped_when_it_needs_too_much_memory_for_one_payload() {
 
 #[tokio::test]
 async fn a_path_may_look_for_many_values_in_a_long_list() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     db.run("SELECT queen.push('q', jsonb_build_object('ids', array_agg(n))) FROM generate_series(1, 20000) n").await;
     let values = Vec::from_iter((20_000..20_040).map(|id| format!("@ == {id}"))).join(" || ");
     assert_eq!(db.rows(&filters(&format!("exists($.ids[*] ? ({values}))"))[0]).await, "1");
@@ -196,9 +199,10 @@ async fn a_path_may_look_for_many_values_in_a_long_list() {
 
 #[tokio::test]
 async fn a_statement_timeout_still_ends_a_slow_path() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     let slow = "SELECT queen.payload_matches(to_jsonb(array_fill(0, ARRAY[6000])), '$[*] < $[*]')";
-    assert_eq!(db.sqlstate(&format!("SET statement_timeout = '50ms'; {slow}")).await, "57014");
+    db.run("SET statement_timeout = '50ms'").await;
+    assert_eq!(db.sqlstate(slow).await, "57014");
 }
 
 #[tokio::test]

@@ -24,6 +24,11 @@ pub fn mask_audit_json(json: &str) -> Option<String> {
     mask_fields(json, &HASHES)
 }
 
+/// Returns a text without its secrets, or `None` if it has none.
+pub fn mask_text(text: &str) -> Option<String> {
+    text::mask(text, "")
+}
+
 /// Collects replacements in a text, from its start to its end.
 struct Edits<'t> {
     text: &'t str,
