@@ -18,7 +18,7 @@ const READERS_IN_HISTORIES: [&str; 4] = ["dlq_plan_repair", "job_state", "wait",
 /// Volatile functions that are not read-only and that no history calls, with the reason.
 const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
     (
-        "ack_many_json pop_json pop_matching_json renew_lease_json timers_json transaction_json",
+        "ack_many_json dlq_move_json pop_json pop_matching_json renew_lease_json timers_json transaction_json",
         "is a call that the histories make, in the format of the HTTP API, which the layer http tests",
     ),
     (
