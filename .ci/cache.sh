@@ -24,28 +24,27 @@ fi
 key=$({ rustc -vV && "${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}" --version; } | sha256sum | cut -c 1-16)
 entry=$(realpath "$cache")/target-$key
 
-# Prints a line `CRATE-HASH TIME` for each finished build of a crate that Cargo.lock takes from a registry.
+# Prints a line `CRATE/HASH TIME` for each finished build of a crate that Cargo.lock takes from a registry.
 builds_in() {
-    if [ ! -d "$1/.fingerprint" ]; then return; fi
-    find "$1/.fingerprint" -name '*.json' -printf '%P/%T@\n' | awk -F '["/]' '
+    if [ ! -d "$1/build" ]; then return; fi
+    find "$1/build" -mindepth 4 -maxdepth 4 -path '*/fingerprint/*.json' -printf '%P/%T@\n' | awk -F '["/]' '
         NR == FNR { if (/^name = /) name = $2; if (/^source = "registry/) foreign[name]; next }
-        substr($1, 1, length($1) - 17) in foreign { print $1, $3 }' Cargo.lock - | sort
+        $1 in foreign { print $1 "/" $2, $5 }' Cargo.lock - | sort
 }
-hashes_in() { builds_in "$1" | sed -E 's/.*(-[0-9a-f]{16}) .*/\1/' | sort -u; }
+folders_in() { builds_in "$1" | sed -E 's|(.*) .*|build/\1|' | sort -u; }
 
 # A profile is replaced as a whole, because rustc refuses to link crates that were built in different folders.
 save() (
     built=$target/$1 kept=$entry/$1
     if [ "$(builds_in "$built")" = "$(builds_in "$kept")" ]; then exit; fi
-    if [ -n "$(comm -13 <(hashes_in "$built") <(hashes_in "$kept"))" ]; then exit; fi
+    if [ -n "$(comm -13 <(folders_in "$built") <(folders_in "$kept"))" ]; then exit; fi
     exec 8<"$built/.cargo-lock"
     if ! flock --nonblock 8; then
         echo "cargo is at work in $built, so that folder is not cached"
         exit
     fi
-    hashes=$(hashes_in "$built")
+    mapfile -t files < <(folders_in "$built")
     cd "$built"
-    mapfile -t files < <(printf '%s\n' {.fingerprint,build,deps}/* | grep -F -e "$hashes")
     if [ "$(du -smc "${files[@]}" | awk 'END { print $1 }')" -gt "${QUEEN_CI_CACHE_MB:-4000}" ]; then
         echo "the dependencies in $built exceed QUEEN_CI_CACHE_MB, so they are not cached"
         # Outdated builds pass from each run of CI to the next, until one begins without them.

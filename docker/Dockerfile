@@ -3,7 +3,7 @@
 #   docker build -f docker/Dockerfile --target sidecar  -t queen-sidecar .
 # docker/compose.yml starts both. official.Dockerfile builds on the official image instead, whose volumes differ.
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update \
  && apt-get install -y --no-install-recommends make git postgresql-15 postgresql-server-dev-15 \
  && rm -rf /var/lib/apt/lists/*

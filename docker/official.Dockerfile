@@ -8,7 +8,7 @@ ARG PG_MAJOR=18
 # Must be the release that an existing volume has used, because glibc decides how text is sorted.
 ARG DEBIAN_RELEASE=trixie
 
-FROM rust:1.95-slim-bookworm AS rust
+FROM rust:1.100-slim-bookworm AS rust
 
 # The older release, so that the files run on both.
 FROM postgres:${PG_MAJOR}-bookworm AS build

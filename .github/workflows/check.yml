@@ -17,7 +17,7 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size=8g
     timeout-minutes: 150
     steps:

@@ -36,7 +36,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     continue-on-error: ${{ endsWith(matrix.runner, '-arm') }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size=1g
     timeout-minutes: 120
     outputs:
@@ -106,7 +106,7 @@ jobs:
   libraries:
     needs: version
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6

@@ -82,10 +82,11 @@ def build_rust(libraries: Path, source: Path, folder: Path) -> None:
     workspace = tomllib.loads((libraries / "Cargo.toml").read_text())["workspace"]
     version, edition = workspace["package"]["version"], workspace["package"]["edition"]
     crates, files = compiled_crates(), {}
+    compiled_folders = {Path(file).parent for crate in crates for file in crate["filenames"]}
 
     def rustc(*arguments: str | Path) -> None:
         externs = [f"--extern={name.replace('-', '_')}={file}" for name, file in files.items()]
-        folders = [f"-Ldependency={parent}" for parent in {file.parent for file in files.values()}]
+        folders = [f"-Ldependency={parent}" for parent in {folder, *compiled_folders}]
         # The macros of queuey look for their crate in a manifest.
         environment = {**os.environ, "CARGO_PKG_VERSION": version, "CARGO_MANIFEST_DIR": str(ROOT / "tests/libraries")}
         options = [f"--edition={edition}", "--cap-lints=allow", "-Cstrip=debuginfo", *externs, *folders]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-SERDE, TOKIO, OURS = "serde-" + "a" * 16, "tokio-util-" + "b" * 16, "queen-core-" + "c" * 16
+SERDE, TOKIO, OURS = "serde/" + "a" * 16, "tokio-util/" + "b" * 16, "queen-core/" + "c" * 16
 
 
 @pytest.fixture(autouse=True)
@@ -25,7 +25,7 @@ def cache(*arguments):
 
 
 def files_of(*builds):
-    patterns = ("debug/.fingerprint/{}/lib.json", "debug/build/{}/output", "debug/deps/lib{}.rlib")
+    patterns = ("debug/build/{}/fingerprint/lib.json", "debug/build/{}/out/lib.rlib")
     return {pattern.format(build) for pattern in patterns for build in builds}
 
 
@@ -53,7 +53,7 @@ def test_only_dependencies_come_back_and_they_keep_their_times():
 def test_only_a_build_that_lacks_nothing_replaces_the_cache():
     build_and_save("first", SERDE)
     build_and_save("full", SERDE, TOKIO)
-    build_and_save("partial", SERDE, "libc-" + "d" * 16, "uuid-" + "e" * 16)
+    build_and_save("partial", SERDE, "libc/" + "d" * 16, "uuid/" + "e" * 16)
     assert restored() == files_of(SERDE, TOKIO)
     assert {Path("ci", name).read_text() for name in restored()} == {"full"}
 
@@ -62,8 +62,8 @@ def test_an_edit_of_the_lock_file_costs_only_the_crates_that_it_removes():
     build_and_save("daily", SERDE, TOKIO)
     Path("Cargo.lock").write_text(Path("Cargo.lock").read_text().replace('"tokio-util"', '"other"'))
     assert restored() >= files_of(SERDE)
-    build_and_save("ci", "other-" + "d" * 16)
-    assert restored() == files_of(SERDE, "other-" + "d" * 16)
+    build_and_save("ci", "other/" + "d" * 16)
+    assert restored() == files_of(SERDE, "other/" + "d" * 16)
 
 
 def test_the_cache_begins_anew_only_if_ci_has_outgrown_it(monkeypatch):

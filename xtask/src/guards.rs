@@ -1,7 +1,7 @@
 //! Checks that no error of PostgreSQL can jump over the extension's destructors, and that no new callback runs while a
 //! process exits. A part of `cargo xtask layers`. "Interrupts" in `docs/internals/postgresql.md` has the reasons.
 //!
-//! pgrx guards each function in `pg_sys`. The names below are the ways around that, in its version 0.18.1.
+//! pgrx guards each function in `pg_sys`. The names below are the ways around that, in its version 0.20.2.
 
 use crate::rust_paths::used_paths;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
@@ -14,18 +14,17 @@ struct Rule {
 }
 
 /// What the paths into pgrx may not contain.
-const OF_PGRX: [Rule; 6] = [
+const OF_PGRX: [Rule; 5] = [
     Rule {
         names: &["warning", "notice", "info", "log", "debug1", "debug2", "debug3", "debug4", "debug5"],
         owners: &[],
-        advice: "it has no guard; use the macros of pg::process::report",
+        advice: "it holds off a cancel while it waits for the client; use the macros of pg::process::report",
     },
     Rule {
         names: &["ereport", "ereport_domain", "ErrorReport", "PgLogLevel"],
         owners: &["process/error.rs"],
-        advice: "it has no guard below ERROR; use pg::process::error::fail, or pg::process::report",
+        advice: "it holds off a cancel below ERROR; use pg::process::error::fail, or pg::process::report",
     },
-    Rule { names: &["ToIsoString", "get_timezone_offset"], owners: &[], advice: "it can warn without a guard" },
     Rule {
         names: &["psprintf", "appendStringInfo", "errmsg_internal", "errdetail_internal", "table_index_build_scan"],
         owners: &[],

@@ -63,26 +63,26 @@ impl Certificate {
     }
 
     pub fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'static>> {
-        self.fields.subject_public_key_info.to_der().ok().map(Into::into)
+        self.fields.subject_public_key_info().to_der().ok().map(Into::into)
     }
 
     pub fn issuer(&self) -> &Name {
-        &self.fields.issuer
+        self.fields.issuer()
     }
 
     /// In DER.
     pub fn serial_number(&self) -> Option<Vec<u8>> {
-        self.fields.serial_number.to_der().ok()
+        self.fields.serial_number().to_der().ok()
     }
 
     /// In seconds since 1970.
     pub fn valid_until(&self) -> u64 {
-        self.fields.validity.not_after.to_unix_duration().as_secs()
+        self.fields.validity().not_after.to_unix_duration().as_secs()
     }
 
     /// As in libpq, the common name counts only if no alternative name has the kind of the host: a name or an address.
     pub fn names_host(&self, host: &ServerName<'_>) -> bool {
-        let Ok(names) = self.fields.get::<SubjectAltName>() else { return false };
+        let Ok(names) = self.fields.get_extension::<SubjectAltName>() else { return false };
         let (text, mut has_kind_of_host) = (host.to_str(), false);
         let address = text.parse().ok().map(|address| match address {
             IpAddr::V4(address) => address.octets().to_vec(),
@@ -103,25 +103,25 @@ impl Certificate {
                 _ => {}
             }
         }
-        let mut attributes = self.fields.subject.0.iter().flat_map(|part| part.0.iter());
+        let mut attributes = self.fields.subject().iter();
         let common_name = attributes.find(|attribute| attribute.oid == COMMON_NAME);
         !has_kind_of_host && common_name.is_some_and(|name| str::from_utf8(name.value.value()).is_ok_and(matches))
     }
 
     /// Returns whether the key of this certificate has made a signature.
     pub fn has_signed(&self, algorithm: Algorithm<'_>, message: &[u8], signature: &[u8]) -> bool {
-        let key = &self.fields.subject_public_key_info;
+        let key = self.fields.subject_public_key_info();
         is_algorithm(&key.algorithm, &algorithm.public_key_alg_id())
             && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
     }
 
     pub fn has_issued(&self, subject: &Self) -> bool {
-        subject.fields.issuer == self.fields.subject && subject.signed.is_by(self)
+        subject.fields.issuer() == self.fields.subject() && subject.signed.is_by(self)
     }
 
     /// Such a certificate does not count for a `pathlen`.
     pub fn is_self_issued(&self) -> bool {
-        self.fields.issuer == self.fields.subject
+        self.fields.issuer() == self.fields.subject()
     }
 
     /// Checks that the certificate is valid now, may serve a TLS server, and has no unknown restriction.
@@ -140,13 +140,13 @@ impl Certificate {
     pub fn check_dates(&self, now: UnixTime) -> Result<(), Refusal> {
         self.require(now.as_secs() <= self.valid_until(), Refusal::Expired)?;
         self.require(
-            self.fields.validity.not_before.to_unix_duration().as_secs() <= now.as_secs(),
+            self.fields.validity().not_before.to_unix_duration().as_secs() <= now.as_secs(),
             Refusal::NotValidYet,
         )
     }
 
     pub fn check_purpose(&self) -> Result<(), Refusal> {
-        let purposes = self.fields.get::<ExtendedKeyUsage>();
+        let purposes = self.fields.get_extension::<ExtendedKeyUsage>();
         let serves =
             purposes.is_ok_and(|found| found.is_none_or(|(_, purposes)| purposes.0.contains(&ID_KP_SERVER_AUTH)));
         self.require(serves, Refusal::WrongPurpose)
@@ -154,7 +154,7 @@ impl Certificate {
 
     /// Checks that the certificate may sign a chain that has `below` more authorities.
     pub fn check_authority(&self, below: usize) -> Result<(), Refusal> {
-        let Ok(Some((_, constraints))) = self.fields.get::<BasicConstraints>() else {
+        let Ok(Some((_, constraints))) = self.fields.get_extension::<BasicConstraints>() else {
             return Err(Refusal::NoAuthority(self.to_string()));
         };
         self.require(constraints.ca && self.allows(KeyUsage::key_cert_sign), Refusal::NoAuthority)?;
@@ -176,7 +176,7 @@ impl Certificate {
     }
 
     fn allows(&self, usage: fn(&KeyUsage) -> bool) -> bool {
-        self.fields.get::<KeyUsage>().is_ok_and(|found| found.is_none_or(|(_, usages)| usage(&usages)))
+        self.fields.get_extension::<KeyUsage>().is_ok_and(|found| found.is_none_or(|(_, usages)| usage(&usages)))
     }
 
     fn has(&self, id: ObjectIdentifier) -> bool {
@@ -188,7 +188,7 @@ impl Certificate {
     }
 
     fn extensions(&self) -> &[Extension] {
-        self.fields.extensions.as_deref().unwrap_or_default()
+        self.fields.extensions().map_or(&[], Vec::as_slice)
     }
 }
 
@@ -197,7 +197,7 @@ impl fmt::Display for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut subject = String::new();
         // `to_string` would panic at a name that cannot be printed.
-        _ = fmt::write(&mut subject, format_args!("{}", self.fields.subject));
+        _ = fmt::write(&mut subject, format_args!("{}", self.fields.subject()));
         write!(f, "{subject:?}")
     }
 }

@@ -7,8 +7,9 @@ use x509_cert::spki::AlgorithmIdentifierOwned;
 
 /// Hashes a certificate with the hash function of its signature. Ed25519 has none.
 pub fn certificate_hash(der: &[u8]) -> Option<Vec<u8>> {
-    let signature = x509_cert::Certificate::from_der(der).ok()?.signature_algorithm;
-    let algorithm = if signature.oid == id::ID_RSASSA_PSS { hash_of_pss(&signature)? } else { signature.oid };
+    let certificate = x509_cert::Certificate::from_der(der).ok()?;
+    let signature = certificate.signature_algorithm();
+    let algorithm = if signature.oid == id::ID_RSASSA_PSS { hash_of_pss(signature)? } else { signature.oid };
     Some(match algorithm {
         // The RFC replaces these weak functions.
         id::ID_SHA_1 | id::SHA_1_WITH_RSA_ENCRYPTION | id::MD_5_WITH_RSA_ENCRYPTION => Sha256::digest(der).to_vec(),
@@ -23,7 +24,7 @@ pub fn certificate_hash(der: &[u8]) -> Option<Vec<u8>> {
 /// RSA-PSS has the function in its parameter 0, whose default is SHA-1 (RFC 4055).
 fn hash_of_pss(signature: &AlgorithmIdentifierOwned) -> Option<ObjectIdentifier> {
     let parameters: Vec<AnyRef<'_>> = signature.parameters.as_ref()?.decode_as().ok()?;
-    match parameters.first().filter(|parameter| parameter.tag().number() == TagNumber::N0) {
+    match parameters.first().filter(|parameter| parameter.tag().number() == TagNumber(0)) {
         Some(hash) => Some(AlgorithmIdentifierOwned::from_der(hash.value()).ok()?.oid),
         None => Some(id::ID_SHA_1),
     }

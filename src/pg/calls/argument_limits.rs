@@ -3,7 +3,6 @@
 
 use crate::error::Result;
 use pgrx::pg_sys::{self, Datum};
-use pgrx::varlena::{varatt_is_1b_e, varatt_is_4b_c, varsize_any_exhdr};
 use queen_core::limits;
 
 /// What is limited in the arguments of a type.
@@ -53,13 +52,13 @@ impl Limit {
 /// `datum` must be a non-null varlena.
 #[inline]
 unsafe fn plain_size(datum: Datum) -> usize {
-    let value = datum.cast_mut_ptr();
+    let value = datum.cast_mut_ptr::<pg_sys::varlena>();
     // SAFETY: the caller guarantees that `datum` is a varlena.
     unsafe {
-        if varatt_is_1b_e(value) || varatt_is_4b_c(value) {
-            pg_sys::toast_raw_datum_size(datum) - pg_sys::VARHDRSZ
+        if pg_sys::VARATT_IS_EXTERNAL!(value) || pg_sys::VARATT_IS_COMPRESSED!(value) {
+            pg_sys::toast_raw_datum_size(datum) - pg_sys::VARHDRSZ as usize
         } else {
-            varsize_any_exhdr(value)
+            pgrx::varlena_to_byte_slice(value).len()
         }
     }
 }

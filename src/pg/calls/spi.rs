@@ -29,7 +29,7 @@ impl AsOwner {
             if tuple.is_null() {
                 pgrx::error!("schema \"queen\" does not exist: the extension is not installed in this database");
             }
-            let owner = (*pg_sys::GETSTRUCT(tuple).cast::<pg_sys::FormData_pg_namespace>()).nspowner;
+            let owner = (*pg_sys::GETSTRUCT!(tuple).get().cast::<pg_sys::FormData_pg_namespace>()).nspowner;
             pg_sys::ReleaseSysCache(tuple);
             let (mut user, mut context) = (pg_sys::Oid::INVALID, 0);
             pg_sys::GetUserIdAndSecContext(&mut user, &mut context);

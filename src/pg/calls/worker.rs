@@ -157,7 +157,7 @@ pub fn databases() -> Vec<Oid> {
                 if tuple.is_null() {
                     break;
                 }
-                let row = pg_sys::GETSTRUCT(tuple).cast::<pg_sys::FormData_pg_database>();
+                let row = pg_sys::GETSTRUCT!(tuple).get().cast::<pg_sys::FormData_pg_database>();
                 if (*row).datallowconn && !(*row).datistemplate {
                     found.push((*row).oid);
                 }

@@ -272,6 +272,6 @@ pub(in crate::pg) fn finish(committed: bool) {
 
 fn answer(slot: usize, state: u64) {
     let next = |head: u64| Some(if head & STATE == ABANDONED { 0 } else { head & !STATE | state });
-    _ = HEADS.all()[slot].fetch_update(SeqCst, SeqCst, next);
+    _ = HEADS.all()[slot].try_update(SeqCst, SeqCst, next);
     set_latch(slot);
 }

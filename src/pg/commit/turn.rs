@@ -277,12 +277,12 @@ fn row_state(table: pg_sys::Relation, tid: Tid, key: PartitionNo) -> RowState {
     unsafe {
         let buffer = pg_sys::ReadBuffer(table, block_of(tid));
         pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
-        let page = pg_sys::BufferGetPage(buffer);
+        let page = pg_sys::BufferGetPage!(buffer).get();
         let mut state = RowState::Unknown;
-        if (1..=pg_sys::PageGetMaxOffsetNumber(page)).contains(&tid.ip_posid)
-            && let item = pg_sys::PageGetItemId(page, tid.ip_posid)
+        if (1..=pg_sys::PageGetMaxOffsetNumber!(page).get() as pg_sys::OffsetNumber).contains(&tid.ip_posid)
+            && let item = pg_sys::PageGetItemId!(page, tid.ip_posid).get()
             && (*item).lp_flags() == pg_sys::LP_NORMAL
-            && let header = pg_sys::PageGetItem(page, item).cast::<pg_sys::HeapTupleHeaderData>()
+            && let header = pg_sys::PageGetItem!(page, item).get().cast::<pg_sys::HeapTupleHeaderData>()
             && header.cast::<u8>().add(usize::from((*header).t_hoff)).cast::<i64>().read_unaligned() == key.raw()
         {
             let (t_len, oid) = ((*item).lp_len(), (*table).rd_id);

@@ -18,7 +18,7 @@ pub fn is_template() -> bool {
         if tuple.is_null() {
             return false;
         }
-        let is_template = (*pg_sys::GETSTRUCT(tuple).cast::<pg_sys::FormData_pg_database>()).datistemplate;
+        let is_template = (*pg_sys::GETSTRUCT!(tuple).get().cast::<pg_sys::FormData_pg_database>()).datistemplate;
         pg_sys::ReleaseSysCache(tuple);
         is_template
     }

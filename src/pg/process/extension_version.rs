@@ -59,7 +59,7 @@ fn installed() -> Option<String> {
             if tuple.is_null() {
                 break;
             }
-            let row = pg_sys::GETSTRUCT(tuple).cast::<pg_sys::FormData_pg_extension>();
+            let row = pg_sys::GETSTRUCT!(tuple).get().cast::<pg_sys::FormData_pg_extension>();
             if CStr::from_ptr((*row).extname.data.as_ptr()) == c"queen" {
                 let mut is_null = false;
                 let column = pg_sys::Anum_pg_extension_extversion as c_int;

@@ -18,7 +18,7 @@ pub fn check() {
 #[cold]
 #[inline(never)]
 fn process() {
-    pgrx::check_for_interrupts!();
+    pgrx::check_for_interrupts();
 }
 
 /// Runs `work`, during which interrupts stay pending.

@@ -1,7 +1,8 @@
 //! Sends warnings, notices and lines for the log.
 //!
 //! Sending one can raise an error: PostgreSQL checks for a cancel afterwards, and may be unable to convert the text for
-//! the client. pgrx's macros of the same names have no guard, so such an error would jump over all destructors.
+//! the client. So it passes a guard. pgrx's macros of the same names hold off interrupts instead, also while a client
+//! does not read.
 
 use crate::pg::process::error;
 use pgrx::pg_sys;

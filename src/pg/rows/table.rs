@@ -348,7 +348,7 @@ impl Page {
         // SAFETY: the page is pinned, and locked while it is read.
         unsafe {
             pg_sys::LockBuffer(self.0, pg_sys::BUFFER_LOCK_SHARE as i32);
-            let bytes = pg_sys::PageGetHeapFreeSpace(pg_sys::BufferGetPage(self.0));
+            let bytes = pg_sys::PageGetHeapFreeSpace(pg_sys::BufferGetPage!(self.0).get());
             pg_sys::LockBuffer(self.0, pg_sys::BUFFER_LOCK_UNLOCK as i32);
             bytes
         }
@@ -359,10 +359,10 @@ impl Page {
         // the page has the line pointer that `tid` names.
         unsafe {
             pg_sys::LockBuffer(self.0, pg_sys::BUFFER_LOCK_SHARE as i32);
-            let page = pg_sys::BufferGetPage(self.0);
-            let rows = pg_sys::PageGetMaxOffsetNumber(page);
+            let page = pg_sys::BufferGetPage!(self.0).get();
+            let rows = pg_sys::PageGetMaxOffsetNumber!(page).get() as pg_sys::OffsetNumber;
             let normal = (1..=rows).contains(&tid.ip_posid)
-                && (*pg_sys::PageGetItemId(page, tid.ip_posid)).lp_flags() == pg_sys::LP_NORMAL;
+                && (*pg_sys::PageGetItemId!(page, tid.ip_posid).get()).lp_flags() == pg_sys::LP_NORMAL;
             pg_sys::LockBuffer(self.0, pg_sys::BUFFER_LOCK_UNLOCK as i32);
             normal
         }

@@ -25,7 +25,7 @@ fn entry(gid: GroupNo) -> Option<(&'static AtomicU64, u32)> {
 pub fn add_one(gid: GroupNo) {
     if let Some((entry, key)) = entry(gid) {
         let raised = |value: u64| Some(if value as u32 == key { value } else { key.into() }.wrapping_add(ONE));
-        _ = entry.fetch_update(Relaxed, Relaxed, raised);
+        _ = entry.try_update(Relaxed, Relaxed, raised);
     }
 }
 

@@ -250,7 +250,7 @@ pub unsafe fn bytes_of<'a>(datum: Datum) -> &'a [u8] {
     // SAFETY: the caller guarantees that `datum` is a valid varlena.
     unsafe {
         let p = pg_sys::pg_detoast_datum_packed(datum.cast_mut_ptr());
-        std::slice::from_raw_parts(pgrx::varlena::vardata_any(p).cast(), pgrx::varlena::varsize_any_exhdr(p))
+        pgrx::varlena_to_byte_slice(p)
     }
 }
 
@@ -264,9 +264,7 @@ pub unsafe fn copy_of(datum: Datum) -> Vec<u8> {
     // value, this code frees the memory once, after copying the value.
     unsafe {
         let p = pg_sys::pg_detoast_datum_packed(datum.cast_mut_ptr());
-        let copy =
-            std::slice::from_raw_parts(pgrx::varlena::vardata_any(p).cast(), pgrx::varlena::varsize_any_exhdr(p))
-                .to_vec();
+        let copy = pgrx::varlena_to_byte_slice(p).to_vec();
         if p != datum.cast_mut_ptr() {
             pg_sys::pfree(p.cast());
         }

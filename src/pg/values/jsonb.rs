@@ -27,8 +27,8 @@ pub(in crate::pg) unsafe fn text_of<'a>(datum: Datum) -> &'a [u8] {
     // `pg_detoast_datum` returns the aligned value with a long header that `JsonbToCString` needs.
     unsafe {
         let whole = pg_sys::pg_detoast_datum(datum.cast_mut_ptr());
-        let size = pgrx::varlena::varsize_any_exhdr(whole);
-        let stored = std::slice::from_raw_parts(pgrx::varlena::vardata_any(whole).cast(), size);
+        let stored = pgrx::varlena_to_byte_slice(whole);
+        let size = stored.len();
         if let Some(text) = jsonb::to_text(stored) {
             let copy = pg_sys::palloc(text.len()).cast::<u8>();
             std::ptr::copy_nonoverlapping(text.as_ptr(), copy, text.len());

@@ -94,13 +94,14 @@ impl<'s> Row<'s> {
     /// Returns the length of a value, without reading it from TOAST.
     pub fn length(&self, column: Column<&[u8]>) -> i64 {
         // SAFETY: the column is a bytea that is not NULL, and the index scan pins the row's page.
-        (unsafe { pg_sys::toast_raw_datum_size(self.values[column.position()]) } - pg_sys::VARHDRSZ) as i64
+        (unsafe { pg_sys::toast_raw_datum_size(self.values[column.position()]) } - pg_sys::VARHDRSZ as usize) as i64
     }
 
     /// Returns `None` if the value is stored in TOAST, where that of an uncommitted row can vanish.
     pub fn inline_bytes(&self, column: Column<&[u8]>) -> Option<&'s [u8]> {
         // SAFETY: the column is a bytea that is not NULL, and the index scan pins the row's page.
-        let is_external = unsafe { pgrx::varlena::varatt_is_1b_e(self.values[column.position()].cast_mut_ptr()) };
+        let is_external =
+            unsafe { pg_sys::VARATT_IS_EXTERNAL!(self.values[column.position()].cast_mut_ptr::<pg_sys::varlena>()) };
         (!is_external).then(|| self.get(column))
     }
 

@@ -17,7 +17,7 @@ impl FileCipher {
     pub fn random() -> Option<Self> {
         let mut key = Zeroizing::new([0; 32]);
         getrandom::fill(key.as_mut()).ok()?;
-        Some(Self { key: Aes256Enc::new(key.as_slice().into()), writes: Vec::new() })
+        Some(Self { key: Aes256Enc::new((&*key).into()), writes: Vec::new() })
     }
 
     /// Must be called before new content is encrypted. It replaces all from `position` on.

@@ -10,9 +10,8 @@
 use crate::error::{ErrorKind, into_error};
 use crate::input::text::trim;
 use crate::secrets::redact::hex;
-use aes_gcm::aead::rand_core::RngCore;
-use aes_gcm::aead::{AeadInPlace, KeyInit, OsRng};
-use aes_gcm::{Aes256Gcm, Key, Nonce, Tag};
+use aes_gcm::Aes256Gcm;
+use aes_gcm::aead::{AeadInOut, KeyInit, Nonce};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
@@ -110,7 +109,7 @@ impl KeyRing {
                 return Err(malformed("its id occurs twice"));
             }
             let key = key_bytes(hex).ok_or(malformed("its key does not have 64 hex digits"))?;
-            let cipher = Aes256Gcm::new(Key::<Aes256Gcm>::from_slice(key.as_slice()));
+            let cipher = Aes256Gcm::new((&*key).into());
             let hash_key = Zeroizing::new(hmac(&key, b"queen payload hash"));
             ring.keys.push(NamedKey { id: id.to_owned(), cipher, hash_key });
         }
@@ -128,13 +127,11 @@ impl KeyRing {
     pub fn encrypt(&self, plaintext: &[u8]) -> Result<String, EnvelopeError> {
         let key = self.keys.first().ok_or(EnvelopeError::NoKey)?;
         let mut iv = [0; IV_BYTES];
-        OsRng
-            .try_fill_bytes(&mut iv)
-            .map_err(|_| EnvelopeError::Encrypt { problem: "the system has no random numbers" })?;
+        getrandom::fill(&mut iv).map_err(|_| EnvelopeError::Encrypt { problem: "the system has no random numbers" })?;
         let mut buffer = plaintext.to_vec();
         let tag = key
             .cipher
-            .encrypt_in_place_detached(nonce(&iv), b"", &mut buffer)
+            .encrypt_inout_detached(&nonce(&iv), b"", buffer.as_mut_slice().into())
             .map_err(|_| EnvelopeError::Encrypt { problem: "it is too long" })?;
         Ok(format!(
             r#"{{"encrypted":"{}","iv":"{}","authTag":"{}"}}"#,
@@ -183,8 +180,8 @@ impl KeyRing {
         let envelope = Envelope::parse(envelope)?;
         self.keys.iter().find_map(|key| {
             let mut buffer = envelope.ciphertext.clone();
-            let tag = Tag::from_slice(&envelope.tag);
-            let decrypted = key.cipher.decrypt_in_place_detached(nonce(&envelope.iv), b"", &mut buffer, tag);
+            let (nonce, tag) = (nonce(&envelope.iv), envelope.tag.into());
+            let decrypted = key.cipher.decrypt_inout_detached(&nonce, b"", buffer.as_mut_slice().into(), &tag);
             decrypted.ok().map(|()| (key.id.as_str(), buffer))
         })
     }
@@ -236,9 +233,9 @@ impl Envelope {
     }
 }
 
-fn nonce(iv: &[u8; IV_BYTES]) -> &Nonce<aes_gcm::aead::consts::U12> {
+fn nonce(iv: &[u8; IV_BYTES]) -> Nonce<Aes256Gcm> {
     const { assert!(NONCE_BYTES <= IV_BYTES) };
-    Nonce::from_slice(&iv[..NONCE_BYTES])
+    std::array::from_fn::<_, NONCE_BYTES, _>(|index| iv[index]).into()
 }
 
 fn hmac(key: &[u8; KEY_BYTES], message: &[u8]) -> [u8; KEY_BYTES] {
