@@ -5,12 +5,14 @@ SAY_WHICH := $(if $(PG_CONFIG),,--say-which)
 override PG_CONFIG := $(shell scripts/pg-config.sh "$(PG_CONFIG)")
 # The build profile of `up` and `demo`. Use `release` for measurements.
 PROFILE = quick
-BIOME_VERSION = 2.6.11
+BIOME_VERSION = 2.6.13
 PYTHON_LOCK = clients/python/tests/constraints.txt
 PIP_INSTALL = target/python/bin/pip install -q --disable-pip-version-check --constraint $(PYTHON_LOCK)
 
 export PG_CONFIG
 export PGRX_PG_CONFIG_PATH := $(PG_CONFIG)
+# The target `node` fills this folder.
+export PATH := $(CURDIR)/target/node/bin:$(PATH)
 
 PG_MAJOR = $(shell "$(PG_CONFIG)" --version 2>/dev/null | sed 's/[^0-9]*\([0-9]*\).*/\1/')
 PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
@@ -92,7 +94,7 @@ test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, 
 	scripts/test-assert.sh
 
 test-versions: prerequisites python-packages ## run tests on PostgreSQL 16 to 18, pg_upgrade, and the libraries' lowest versions; needs micromamba
-	@scripts/prerequisites.sh chromium node
+	@scripts/prerequisites.sh chromium
 	@$(MAKE) --silent console-packages
 	scripts/test-versions.sh
 
@@ -141,13 +143,18 @@ fmt: ## format the code in Rust and Python, and write the install script and the
 	$(CARGO) xtask schema --write
 	scripts/lint-scripts.sh --format
 
-console: console-packages ## build the web console's files, which are committed; needs Node.js 18 and npm
+console: console-packages ## build the web console's files, which are committed
 	$(CARGO) run --quiet -p queen-openapi | node sidecar/console/types.mjs
 	cd sidecar/console && npm run build
 
+# Finds or fetches Node.js 26 with npm. Each target that runs them, or installs packages for them, depends on it.
+.PHONY: node
+node:
+	@scripts/node.sh
+
 # Installs the packages that build and test the web console. npm writes this file last.
 console-packages: sidecar/console/node_modules/.package-lock.json
-sidecar/console/node_modules/.package-lock.json: sidecar/console/package-lock.json
+sidecar/console/node_modules/.package-lock.json: sidecar/console/package-lock.json | node
 	cd sidecar/console && npm ci --ignore-scripts --no-audit --no-fund
 
 # Installs the package for jobs in Python, and the programs that check and test it, into a virtual environment.
@@ -167,24 +174,20 @@ python-lock: ## lock the newest Python packages that the tests allow
 # Installs the packages that check and test the package for jobs in TypeScript, and compiles it and its tests.
 typescript-packages: clients/typescript/test/prisma/node_modules/.prisma/client/index.js
 typescript-packages: clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json
-	@scripts/node.sh
-	cd clients/typescript && rm -rf dist build && PATH="$(CURDIR)/target/node/bin:$$PATH" npm run --silent build:tests
+	cd clients/typescript && rm -rf dist build && npm run --silent build:tests
 clients/typescript/node_modules/.package-lock.json: clients/typescript/package-lock.json
 clients/typescript/test/commonjs/node_modules/.package-lock.json: clients/typescript/test/commonjs/package-lock.json
-clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json:
-	@scripts/prerequisites.sh node
+clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json: | node
 	cd $(dir $(@D)) && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
-clients/typescript/test/prisma/node_modules/.prisma/client/index.js: $(addprefix clients/typescript/test/prisma/,package-lock.json schema.prisma)
-	@scripts/prerequisites.sh node
-	@scripts/node.sh
-	cd clients/typescript/test/prisma && PATH="$(CURDIR)/target/node/bin:$$PATH" npm run --silent setup
+clients/typescript/test/prisma/node_modules/.prisma/client/index.js: $(addprefix clients/typescript/test/prisma/,package-lock.json schema.prisma) | node
+	cd clients/typescript/test/prisma && npm run --silent setup
 
 # Fetches pgmq and pg-boss, from which the layer docs imports jobs.
 .PHONY: import-packages
 import-packages: target/pgmq.sql tests/docs/imports/node_modules/.package-lock.json
 target/pgmq.sql: scripts/pgmq.sh
 	mkdir -p target && folder=$$(scripts/pgmq.sh) && cp "$$folder/sql/pgmq.sql" $@
-tests/docs/imports/node_modules/.package-lock.json: tests/docs/imports/package-lock.json
+tests/docs/imports/node_modules/.package-lock.json: tests/docs/imports/package-lock.json | node
 	cd tests/docs/imports && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
 
 # Installs the generator of HTTP clients that CI runs.
@@ -201,8 +204,7 @@ target/docs-python/bin/zensical: scripts/site/requirements.txt
 	@scripts/prerequisites.sh python
 	python3 -m venv --clear target/docs-python
 	target/docs-python/bin/pip install -q --disable-pip-version-check --no-compile --requirement $<
-scripts/site/node_modules/.package-lock.json: scripts/site/package-lock.json
-	@scripts/prerequisites.sh node
+scripts/site/node_modules/.package-lock.json: scripts/site/package-lock.json | node
 	cd scripts/site && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
 
 test-site: docs ## search and read that site in a browser
@@ -236,7 +238,7 @@ prerequisites: platform
 	@scripts/prerequisites.sh
 
 test-prerequisites: platform
-	@scripts/prerequisites.sh python chromium node pgbouncer promtool nginx dpkg-dev valgrind
+	@scripts/prerequisites.sh python chromium pgbouncer promtool nginx dpkg-dev valgrind
 	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages generator-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites
@@ -249,9 +251,9 @@ assert-prerequisites: platform
 	@scripts/prerequisites.sh python bzip2
 
 lint-prerequisites:
-	@scripts/prerequisites.sh python node shellcheck
+	@scripts/prerequisites.sh python shellcheck
 	@$(MAKE) --silent python-packages clients/typescript/node_modules/.package-lock.json target/biome/$(BIOME_VERSION)
 
-target/biome/$(BIOME_VERSION):
+target/biome/$(BIOME_VERSION): | node
 	npm install --prefix target/biome --silent --ignore-scripts --no-audit --no-fund @biomejs/biome@$(BIOME_VERSION)
 	touch $@

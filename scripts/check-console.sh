@@ -1,15 +1,11 @@
 #!/bin/bash
 # Fails if the committed files in sidecar/console/dist are not those that the source of the web console builds, or
 # if its types are not those of the OpenAPI document.
-# Without Node.js and npm, prints SKIPPED and succeeds, except in CI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-source scripts/missing.sh
 
-if ! command -v node >/dev/null || ! command -v npm >/dev/null; then
-    skip_check "without Node.js and npm, nothing checks that sidecar/console/dist belongs to its source"
-fi
 make --silent console-packages
+PATH=$PWD/target/node/bin:$PATH
 types=sidecar/console/node_modules/.cache/api-types.ts
 mkdir -p "$(dirname "$types")"
 cargo run --quiet --locked -p queen-openapi | node sidecar/console/types.mjs "$types"

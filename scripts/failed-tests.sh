@@ -7,5 +7,5 @@ awk '
     function show() { if (!seen[$0]++ && ++shown <= 30) print substr($0, 1, 250) }
     reason_lines > 0 { reason_lines--; if (NF) show(); next }
     /^thread .* panicked at / { reason_lines = 1; show() }
-    /^test .* FAILED$|^(FAILED|ERROR) .*::|^FAILED: |^E  |^ *(not ok|✖) / { show() }
+    /^test .* FAILED$|^(FAILED|ERROR) .*::|^FAILED: |^E  |^ *✖ / { show() }
 ' "$1"

@@ -6,6 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 make --silent lint-prerequisites
 python=$PWD/target/python/bin
+PATH=$PWD/target/node/bin:$PATH
 
 # Prints the project's files, also those that are not committed yet.
 all_files() {

@@ -10,7 +10,6 @@ out=${out:-$(realpath -m "${CARGO_TARGET_DIR:-target}")/package}
 mkdir -p "$out"
 
 make --silent python-packages clients/typescript/node_modules/.package-lock.json
-scripts/node.sh
 PATH=$root/target/python/bin:$root/target/node/bin:$PATH
 
 # The links and manifests are changed in a copy, which also has no files of earlier builds.

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL, and changes none that runs. Prints nothing if everything exists.
-#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [promtool] [nginx] [pgq]
+#   prerequisites.sh [python] [chromium] [npm] [pgbouncer] [patroni] [bzip2] [shellcheck] [promtool] [nginx] [pgq]
 #                    [debootstrap] [dpkg-dev] [arm64] [java] [go] [buildah] [nspawn] [valgrind]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
@@ -94,8 +94,9 @@ esac
 case " $* " in
 *" chromium "*) command -v chromium >/dev/null || ! command -v apt-get >/dev/null || packages+=(chromium) ;;
 esac
+# These may be too old for the project. node.sh only fetches a newer Node.js with them.
 case " $* " in
-*" node "*)
+*" npm "*)
     command -v node >/dev/null || packages+=(nodejs)
     command -v npm >/dev/null || packages+=(npm)
     ;;

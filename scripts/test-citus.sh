@@ -10,4 +10,4 @@ if [ ! -e "$("$pg_config" --sharedir)/extension/citus.control" ]; then
 fi
 "$cargo" xtask install "$pg_config" "$profile"
 build_layers jobs
-PATH=$PWD/target/node/bin:$PATH target/python/bin/pytest -v -s -p no:cacheprovider -p no:asyncio tests/citus "$@"
+target/python/bin/pytest -v -s -p no:cacheprovider -p no:asyncio tests/citus "$@"

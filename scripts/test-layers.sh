@@ -8,6 +8,8 @@
 pg_config=${PG_CONFIG:-$(scripts/pg-config.sh)}
 profile=${QUEEN_TEST_PROFILE:-quick}
 cargo=${CARGO:-cargo}
+# scripts/node.sh fills this folder.
+PATH=$PWD/target/node/bin:$PATH
 
 # The result of a short run must depend only on the commit. Long runs look for new faults.
 if [ "${QUEEN_LONG:-}" = 1 ]; then default_seed=$((RANDOM << 15 | RANDOM)); else default_seed=24; fi

@@ -44,7 +44,7 @@ test_python() {
 
 test_typescript() (
     local lowest file status=0
-    enter_copy && cd clients/typescript || exit
+    scripts/node.sh && enter_copy && cd clients/typescript || exit
     mapfile -t lowest < <(sed -nE 's/ *"(.*)": "\^(.*)",?/\1@\2/p' package.json)
     # The SDKs of the tests are compiled with their own version of OpenTelemetry's API.
     npm ci --silent --ignore-scripts && (cd test/prisma && npm run --silent setup) && npm run --silent build:tests &&

@@ -6,6 +6,7 @@ source "$(dirname "$0")/../../scripts/cluster.sh"
 source "$(dirname "$0")/../../scripts/sidecar.sh"
 
 (cd "$root" && "${CARGO:-cargo}" build --release -p queen-sidecar && make --silent console-packages)
+PATH=$root/target/node/bin:$PATH
 folder=${CONSOLE_DATA:-/var/tmp/queen-console}
 export PGHOST=$folder PGPORT=6432 PGUSER=postgres PGDATABASE=postgres PSQL=$bin/psql
 

@@ -6,15 +6,14 @@ set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 source "$(dirname "$0")/../../scripts/cluster.sh"
 here=$root/benches/events port=${EVENTS_PORT:-6450}
-nats=$root/target/rivals/nats node=$root/target/job-libraries/node
+nats=$root/target/rivals/nats
 
 {
     # Installing Debian's package would start a server.
     mkdir -p "$nats"
     if [ ! -d "$nats/usr" ]; then (cd "$nats" && apt-get download nats-server && dpkg -x nats-server_*.deb .); fi
-    "$root/scripts/conda.sh" "$node" nodejs=22
     make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
-    PATH=$node/bin:$nats/usr/sbin:$bin:$PATH
+    PATH=$root/target/node/bin:$nats/usr/sbin:$bin:$PATH
     (cd "$root/clients/typescript" && node_modules/.bin/tsc)
     if [ ! "$here/node_modules/.package-lock.json" -nt "$here/package-lock.json" ]; then
         (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)

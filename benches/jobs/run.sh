@@ -20,6 +20,7 @@ build() {
 }
 
 make --silent -C "$root" clients/typescript/node_modules/.package-lock.json >&2
+PATH=$root/target/node/bin:$PATH
 (cd "$root/clients/typescript" && node_modules/.bin/tsc) >&2
 export RELEASED=
 if [ "$script" = queues.py ] && [ -n "${AGAINST_LIBRARIES:-}" ]; then
@@ -35,11 +36,6 @@ if [[ " $* " != *" --node "* ]]; then
     python=$root/target/job-libraries/python/bin/python
     [ -x "$python" ] || python3 -m venv "$root/target/job-libraries/python"
     "$python" -m pip install -q -r "$here/libraries/requirements.txt" --editable "$root/clients/python" >&2
-fi
-# graphile-worker and pg-boss need this version.
-if ! printf 'v22.18\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; then
-    "$root/scripts/conda.sh" "$root/target/job-libraries/node" nodejs=22 >&2
-    PATH=$root/target/job-libraries/node/bin:$PATH
 fi
 if [ ! "$here/libraries/node_modules/.package-lock.json" -nt "$here/libraries/package-lock.json" ]; then
     (cd "$here/libraries" && npm ci --ignore-scripts --no-audit --no-fund) >&2

@@ -17,7 +17,7 @@ if [ "${1:-}" = incident ]; then
     exec venv/bin/python incident.py "${@:2}"
 fi
 
-(cd "$root" && make --silent clients/typescript/node_modules/.package-lock.json && scripts/node.sh)
+make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
 PATH=$root/target/node/bin:$PATH
 npm install --loglevel=error --no-audit --no-fund "./$(npm pack --silent "$root/clients/typescript")"
 npm run --silent build

@@ -19,7 +19,6 @@ run_python() {
 }
 
 run_typescript() {
-    "$root/scripts/prerequisites.sh" node >&2
     "$root/scripts/node.sh" >&2
     local PATH=$root/target/node/bin:$build/typescript/node_modules/.bin:$PATH
     mkdir -p "$build/typescript"

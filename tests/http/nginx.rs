@@ -46,6 +46,6 @@ async fn nginx_serves_the_api_and_the_console_under_a_prefix() {
     let output = Command::new("node")
         .args([concat!(env!("CARGO_MANIFEST_DIR"), "/console/under-prefix.mjs"), &prefix, "eu/orders"])
         .output()
-        .expect("this test needs the program node: scripts/prerequisites.sh node");
+        .expect("this test needs the program node: make test-prerequisites");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

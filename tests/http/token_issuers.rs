@@ -15,7 +15,7 @@ pub fn issue(claims: &[Value]) -> Value {
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/http/issuer.mjs"))
         .arg(json!(claims).to_string())
         .output()
-        .expect("this test needs the program node: scripts/prerequisites.sh node");
+        .expect("this test needs the program node: make test-prerequisites");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }

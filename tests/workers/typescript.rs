@@ -16,19 +16,21 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn run(name: &str) -> Result<(), String> {
+    assert!(Path::new(NODE).exists(), "this test needs Node.js: make typescript-packages");
     let cluster = shared_cluster();
     let (host, port) = (cluster.socket_dir().display(), cluster.port());
     let database = cluster.fresh_database_blocking();
     let folder_of_node = Path::new(NODE).parent().unwrap().display();
     // A long run tells the story of the orders four times, and each waits for a lease.
-    let limit = format!("--test-timeout={}", if name == "orders" && crate::is_long() { 2_400_000 } else { 600_000 });
-    let output = Command::new(NODE)
-        .args(["--test", "--test-reporter=spec", &limit, &format!("build/{name}.test.js")])
+    let limit = if name == "orders" && crate::is_long() { "40m" } else { "10m" };
+    // The option `--test-timeout` limits each test, but not a file that an open connection keeps alive after them.
+    let output = Command::new("timeout")
+        .args(["--foreground", "--verbose", limit, NODE, "--test", &format!("build/{name}.test.js")])
         .current_dir(PACKAGE)
         .env("PATH", format!("{folder_of_node}:{}", std::env::var("PATH").unwrap_or_default()))
         .env("DATABASE_URL", format!("postgresql://postgres@/{database}?host={host}&port={port}"))
         .output()
-        .expect("this test needs Node.js: make typescript-packages");
+        .expect("this test needs the program timeout");
     if output.status.success() {
         return Ok(());
     }

@@ -108,8 +108,7 @@ async function pgBoss() {
 // As in src/jobs.rs.
 const attempts = [], enqueued = [], started = [];
 let [expected, done, first, last] = [0, 0, Infinity, 0];
-let allDone;
-const finished = new Promise((resolve) => (allDone = resolve));
+const { promise: finished, resolve: allDone } = Promise.withResolvers();
 
 function runJob(n) {
   const now = performance.now();

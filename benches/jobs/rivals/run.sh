@@ -8,14 +8,13 @@ source "$(dirname "$0")/../../../scripts/cluster.sh"
 here=$root/benches/jobs/rivals
 port=${RIVALS_PORT:-6440}
 redis_version=8.8.0 rabbitmq_version=4.2.5
-redis=$root/target/rivals/redis rabbitmq=$root/target/rivals/rabbitmq node=$root/target/job-libraries/node
+redis=$root/target/rivals/redis rabbitmq=$root/target/rivals/rabbitmq
 
 {
     "$root/scripts/conda.sh" "$redis" "redis-server=$redis_version"
     "$root/scripts/conda.sh" "$rabbitmq" "rabbitmq-server=$rabbitmq_version"
-    "$root/scripts/conda.sh" "$node" nodejs=22
     make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
-    PATH=$node/bin:$bin:$PATH
+    PATH=$root/target/node/bin:$bin:$PATH
     (cd "$root/clients/typescript" && node_modules/.bin/tsc)
     if [ ! "$here/node_modules/.package-lock.json" -nt "$here/package-lock.json" ]; then
         (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)
