@@ -3,7 +3,6 @@
 import { build } from "esbuild"
 import { readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename } from "node:path"
-import { fileURLToPath } from "node:url"
 import { minify } from "terser"
 
 // esbuild's `inject` would also reach uPlot, and so move Preact into a file of its own.
@@ -15,7 +14,7 @@ const importJsx = {
     })),
 }
 
-const folder = fileURLToPath(new URL(".", import.meta.url))
+const folder = import.meta.dirname
 process.chdir(folder)
 const result = process.argv[2] ?? "dist"
 rmSync(result, { recursive: true, force: true })

@@ -1,4 +1,4 @@
-// Tests of the functions that need no browser. `npm test` bundles this file, because Node.js cannot read TypeScript.
+// Tests of the functions that need no browser. Node.js only strips the types of what they import, so that must have no JSX.
 import assert from "node:assert/strict"
 import { readFileSync, readdirSync } from "node:fs"
 import { test } from "node:test"

@@ -416,6 +416,9 @@ export interface Api {
         repairDeadLetter: {
             payload: unknown
             reason: string
+            /**
+             * @default "refuse"
+             */
             ifOvertaken?: string | null
             queue?: string | null
             partition?: string | number | null
@@ -544,12 +547,30 @@ export interface Api {
             toQueue?: string | null
             toPartition?: string | null
             replayTo?: string | null
+            /**
+             * @default "refuse"
+             */
             ifOvertaken?: string | null
+            /**
+             * @default 10
+             */
             rate?: number | null
+            /**
+             * @default 10
+             */
             canary?: number | null
+            /**
+             * @default false
+             */
             autoWiden?: boolean | null
             expiresIn?: string | number | null
+            /**
+             * @default 100000
+             */
             maxRecords?: number | null
+            /**
+             * @default false
+             */
             dryRun?: boolean | null
             repair?: unknown
         }
@@ -557,6 +578,9 @@ export interface Api {
             note?: string | null
         }
         widenReplayPlan: {
+            /**
+             * @default false
+             */
             force?: boolean | null
         }
         cancelReplayPlan: {
@@ -568,6 +592,9 @@ export interface Api {
             partition?: string | number
             headers?: Headers
             runs?: number | null
+            /**
+             * @default false
+             */
             skipIfUnfinished?: boolean
         }
         refreshStats: unknown
@@ -589,6 +616,9 @@ export interface Api {
             partitionId: string
             data: unknown
             consumerGroup?: string | null
+            /**
+             * @default "info"
+             */
             eventType?: string | null
             traceNames?: string[] | string | null
         }
@@ -1486,6 +1516,9 @@ export interface Options {
     deadLetterRules?:
         | {
               class: "transient" | "permanent" | "poison" | "malformed" | "expired" | "policy" | "unknown"
+              /**
+               * @default ""
+               */
               code?: string
               pattern: string
           }[]
