@@ -311,7 +311,7 @@ def test_typescript_has_its_options_and_hooks(shop, tmp_path):
         await client.end();"""
     (tmp_path / "main.mts").write_text(program)
     (tmp_path / "node_modules").symlink_to(package / "node_modules")
-    script = "node_modules/.bin/tsc --noCheck --module nodenext --target es2022 main.mts && node main.mjs"
+    script = "node_modules/.bin/tsc --noCheck --module nodenext --target es2025 main.mts && node main.mjs"
     subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True, timeout=60)
     found = [(payload["payload"], headers) for payload, headers in stored(cluster, "ts")]
     assert found == [(number, {"hook": True}) for number in [1, 2, 3]]

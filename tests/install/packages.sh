@@ -153,9 +153,8 @@ pnpm_package_from_git() {
 }
 
 first_typescript_job() {
-    first_block clients/typescript/README.md ts >hello.ts
-    "$root/clients/typescript/node_modules/.bin/tsc" --noCheck --module nodenext --target es2022 hello.ts
-    await 'welcome, ada@example.com' node hello.js
+    first_block clients/typescript/README.md ts >hello.mts
+    await 'welcome, ada@example.com' node hello.mts
 }
 
 # npm cannot install a subfolder of a repository.

@@ -89,5 +89,5 @@ def test_the_types_need_only_what_the_npm_package_declares(unpacked, tmp_path):
     files = ["module.mts", "common.cts"]
     for file in files:
         (tmp_path / file).write_text(imports)
-    options = "--strict --noEmit --skipLibCheck false --module nodenext --lib es2023 --types node".split()
+    options = "--strict --noEmit --skipLibCheck false --module nodenext --lib es2025 --types node".split()
     subprocess.run([ROOT / "target/node/bin/node", MODULES / ".bin/tsc", *options, *files], cwd=tmp_path, check=True)

@@ -72,10 +72,7 @@ test("an ordered key waits for a handler that ignores its timeout", async () => 
   const prices: number[] = [];
   let leased: unknown;
   // The first attempt goes on until it is overtaken, or the worker reports its only slot as stuck.
-  let wake = () => {};
-  const woken = new Promise<void>((resolve) => {
-    wake = resolve;
-  });
+  const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
   const logger = { info() {}, warn() {}, error: (line: string) => void (/places are stuck/.test(line) && wake()) };
   const subscriber = new Subscriber({ queue, group: "g", concurrency: 1, logger });
   subscriber.on({ type: "priced", timeout: "0.05s", retry: { firstPause: "0s" } }, async (event, { attempt }) => {

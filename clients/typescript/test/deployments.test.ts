@@ -19,8 +19,7 @@ const logged = (lines: string[], pattern: RegExp, times = 1) =>
   until(String(pattern), () => lines.filter((line) => pattern.test(line)).length >= times);
 
 function gate(): { open: () => void; opened: Promise<void> } {
-  let open = () => {};
-  const opened = new Promise<void>((resolve) => (open = resolve));
+  const { promise: opened, resolve: open } = Promise.withResolvers<void>();
   return { open, opened };
 }
 

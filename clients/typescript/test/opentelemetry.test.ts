@@ -1,15 +1,17 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { context as contexts, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { Deferred, job, publish, Subscriber } from "queen-jobs";
 import { enableOpenTelemetry } from "queen-jobs/opentelemetry";
 import { capture } from "queen-jobs/testing";
 import { column, newQueue, pool, settled, subscribeUntil, withWorker } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
-// The headers must not depend on the program's propagator.
-new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register({ propagator: null });
+// No propagator is registered, because the headers must not depend on the program's.
+contexts.setGlobalContextManager(new AsyncLocalStorageContextManager());
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
 enableOpenTelemetry();
 const disable = enableOpenTelemetry();
 beforeEach(() => exporter.reset());

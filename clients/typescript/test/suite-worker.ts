@@ -4,7 +4,7 @@ import { appendFileSync, closeSync, existsSync, fstatSync, openSync, writeSync }
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SpanStatusCode, trace } from "@opentelemetry/api";
-import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
+import type { ReadableSpan } from "@opentelemetry/sdk-trace";
 import pg from "pg";
 import { type Context, Deferred, type Duration, Fatal, job, Worker } from "queen-jobs";
 import { z } from "zod";
@@ -45,7 +45,10 @@ const addLine = (file: string, line: unknown) =>
   appendFileSync(`${settings.folder}/${file}`, `${JSON.stringify(line)}\n`);
 
 if (settings.trace) {
-  const { NodeTracerProvider } = await import("@opentelemetry/sdk-trace-node");
+  const api = await import("@opentelemetry/api");
+  const { AsyncLocalStorageContextManager } = await import("@opentelemetry/context-async-hooks");
+  const { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } = await import("@opentelemetry/core");
+  const { TracerProvider } = await import("@opentelemetry/sdk-trace");
   const { enableOpenTelemetry } = await import("queen-jobs/opentelemetry");
   const onEnd = (span: ReadableSpan) => {
     const { name, attributes, status, events } = span;
@@ -54,9 +57,11 @@ if (settings.trace) {
     addLine("spans", { name, attributes, status, events, ...common });
   };
   const nothing = async () => {};
-  new NodeTracerProvider({
-    spanProcessors: [{ onEnd, onStart: nothing, forceFlush: nothing, shutdown: nothing }],
-  }).register();
+  const spanProcessors = [{ onEnd, onStart: nothing, forceFlush: nothing, shutdown: nothing }];
+  const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
+  api.context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+  api.propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
+  api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
   enableOpenTelemetry();
 }
 

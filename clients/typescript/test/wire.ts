@@ -40,7 +40,7 @@ export async function wired(t: TestContext, options: pg.PoolConfig = {}, Pool = 
     // The first message has no type, so it gets one here.
     let unread = Buffer.from(" ");
     let isAnswered = true;
-    client.on("data", (data) => {
+    client.on("data", (data: Buffer) => {
       if (isAnswered) wire.roundTrips++;
       isAnswered = false;
       unread = Buffer.concat([unread, data]);
@@ -53,7 +53,7 @@ export async function wired(t: TestContext, options: pg.PoolConfig = {}, Pool = 
       }
       server.write(data);
     });
-    server.on("data", (data) => {
+    server.on("data", (data: Buffer) => {
       isAnswered = true;
       if (wire.silenceAt && data.includes(wire.silenceAt)) {
         wire.silenceAt = undefined;

@@ -56,8 +56,7 @@ describe("a worker", { concurrency: 3 }, () => {
   });
 
   test("completes the jobs of a lease that are done, but not one that still runs", async () => {
-    let finish = () => {};
-    const finished = new Promise<void>((resolve) => (finish = resolve));
+    const { promise: finished, resolve: finish } = Promise.withResolvers<void>();
     const task = job({ queue: newQueue(), name: "task" }, (isLong: boolean) => isLong && finished);
     const [long = "", short = ""] = await task.enqueueMany(pool, [true, false]);
     await withWorker({ jobs: [task] }, async () => {
