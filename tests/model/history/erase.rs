@@ -9,7 +9,7 @@ use crate::reference::position::Position;
 impl History {
     pub(super) fn erase(&mut self) {
         let (queue, is_dry) = (self.random_queue(), self.random.once_in(4));
-        let only = Some(self.random_partition()).filter(|_| !self.random.once_in(4));
+        let only = (!self.random.once_in(4)).then(|| self.random_partition());
         let is_erased = move |of: Name, partition: Name| of == queue && only.is_none_or(|name| name == partition);
         let counted = "SELECT coalesce(sum(erased_unread), 0) FROM queen.consumer_groups";
         let counted_before = self.observer.read(counted).number();

@@ -37,7 +37,7 @@ impl History {
     pub(super) fn open_flow(&mut self) {
         let mut last = Push { key: None, deadline: None, ..self.push_anywhere() };
         let parent = self.random_flow().filter(|parent| parent.takes_members() && self.random.once_in(2));
-        let group = Some(self.random_group()).filter(|_| self.random.once_in(3));
+        let group = self.random.once_in(3).then(|| self.random_group());
         let (keep, stop) = self.random.pick(&[
             (false, None),
             (false, None),

@@ -21,8 +21,8 @@ impl History {
 
     pub(super) fn seek(&mut self) {
         let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
-        let only = Some(partition).filter(|_| self.random.once_in(3) || group == BY_NAME);
-        let time = Some(self.random_time(queue)).filter(|_| self.random.once_in(2));
+        let only = (self.random.once_in(3) || group == BY_NAME).then_some(partition);
+        let time = self.random.once_in(2).then(|| self.random_time(queue));
         self.seek_to(queue, group, only, time);
     }
 

@@ -82,7 +82,7 @@ impl History {
         {
             return;
         }
-        let lease = Some(&ticket.lease).filter(|_| self.random.once_in(3));
+        let lease = self.random.once_in(3).then_some(&ticket.lease);
         let ack = Ack { key: ticket.key.clone(), status: Status::Completed, error: "", reason: None, delay: None };
         let query = batch_query(&json!([item_of_batch(place, lease.map(|id| &**id), &ack)]), place, lease.is_some());
         let Some(rows) = self.call_for_rows(&query) else { return };

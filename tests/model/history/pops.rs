@@ -56,7 +56,7 @@ impl History {
             self.first_late_pops.entry(group).or_insert(self.step);
         }
         Pop {
-            partition: Some(partition).filter(|_| self.random.once_in(5) || group == BY_NAME),
+            partition: (self.random.once_in(5) || group == BY_NAME).then_some(partition),
             max_partitions: self.random.below(3),
             lease_seconds: self.random.pick(&[None, None, None, Some(1), Some(3600)]),
             auto_ack: self.random.once_in(8) && group != NEWEST,

@@ -117,10 +117,7 @@ impl History {
             let rank = Moment { earliest: time, latest: self.now.latest };
             runs.extend(self.arrivals(vec![push]).into_iter().map(|arrival| Arrival { rank, ..arrival }));
             let runs_left = schedule.runs_left.map(|runs| runs - 1);
-            self.set_schedule(
-                key,
-                Some(Schedule { runs_left, due: None, ..schedule }).filter(|_| runs_left != Some(0)),
-            );
+            self.set_schedule(key, (runs_left != Some(0)).then_some(Schedule { runs_left, due: None, ..schedule }));
         }
         runs
     }
