@@ -16,5 +16,7 @@ micromamba create --yes --quiet --prefix "$folder" --channel conda-forge "$packa
 if [[ $package == postgresql=* ]]; then
     # These builds' headers include xlocale.h, which glibc has merged into locale.h.
     echo '#include <locale.h>' >"$("$folder/bin/pg_config" --includedir-server)/xlocale.h"
+    # pgrx refuses compiler options that it does not know. These two only optimize. Blanks keep the program's length.
+    sed -i 's/-ftree-vectorize/                /g; s/-fno-merge-constants/                    /g' "$folder/bin/pg_config"
 fi
 touch "$installed"

@@ -172,7 +172,7 @@ async fn request_id_is_returned_or_generated() {
         assert_ne!(http.get(path).await.headers["x-request-id"], made.as_str(), "{path}");
     }
     for invalid in ["", "two words", &"x".repeat(129), "ü"] {
-        let response = http.send(http.request(Method::GET, "/health").header("x-request-id", invalid)).await;
+        let response = http.send(http.request(Method::GET, "/health").header("x-request-id", invalid.as_bytes())).await;
         assert_eq!(response.headers["x-request-id"].len(), 36, "{invalid}");
     }
 }

@@ -18,7 +18,7 @@ async fn start_with_tenants() -> Sidecar {
 }
 
 pub async fn request_as(http: &Sidecar, tenant: &str, method: Method, path: &str, body: Option<Value>) -> Response {
-    let request = http.request(method, path).header("x-queen-tenant", tenant);
+    let request = http.request(method, path).header("x-queen-tenant", tenant.as_bytes());
     http.send(request.body(body.map_or(String::new(), |body| body.to_string()))).await
 }
 
@@ -234,7 +234,7 @@ async fn list_is_shared_only_on_request_and_only_with_the_same_tenant_and_redact
     let http = start_with_tenants().await;
     let count = async |tenant: &str, redacted: bool, cache_control: &str| {
         let request = http.request(Method::GET, &format!("/api/v1/messages?queue=q&redacted={redacted}"));
-        let request = request.header("x-queen-tenant", tenant).header("cache-control", cache_control);
+        let request = request.header("x-queen-tenant", tenant.as_bytes()).header("cache-control", cache_control);
         http.send(request).await.expect(200)["messages"].as_array().unwrap().len()
     };
     push(&http, TENANT_A, json!(1)).await;

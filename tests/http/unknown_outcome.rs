@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 1 << 16;
 /// The network between PgBouncer and PostgreSQL.
 #[derive(Default)]
 struct Network {
-    /// The answer to the next statement that contains this text is lost.
+    /// The next answer is lost that contains this text, or whose statement does.
     doomed: Mutex<Option<&'static str>>,
     /// Whether the connection then stays open and silent, or is closed.
     goes_silent: AtomicBool,
@@ -41,7 +41,7 @@ impl Network {
             if count == 0 {
                 return Ok(());
             }
-            let text = String::from_utf8_lossy(&request);
+            let text = String::from_utf8_lossy(&request) + String::from_utf8_lossy(&answer);
             if self.doomed.lock().unwrap().take_if(|doomed| text.contains(*doomed)).is_some() {
                 lost = Some(Vec::new());
             }
@@ -151,8 +151,9 @@ async fn a_waiting_pop_that_may_have_acknowledged_messages_does_not_report_an_em
         while sql.query(listens, &[]).await.unwrap().is_empty() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
-        network.lose_answer_to("auto_ack");
-        sql.batch_execute("SELECT queen.push('q', '1')").await.unwrap();
+        // A pop may be on its way already, so name its answer and not its statement.
+        network.lose_answer_to("the-payload");
+        sql.batch_execute(r#"SELECT queen.push('q', '"the-payload"')"#).await.unwrap();
     };
     let (response, ()) =
         tokio::join!(http.get("/api/v1/pop/queue/q?wait=true&autoAck=true&timeout=60000"), lose_second_pop);

@@ -29,7 +29,9 @@ impl Job for Upload {
 def rustc(crates: dict[str, Path], *arguments: str | Path, source: str = "") -> str:
     """Check a crate, and return its errors."""
     options = [f"--extern={name.replace('-', '_')}={file}" for name, file in crates.items()]
-    options += [f"-Ldependency={crates['serde'].parent}", "--edition=2024", "--crate-type=lib", "--cap-lints=allow"]
+    # Cargo keeps each build in build/CRATE/HASH/out.
+    options += [f"-Ldependency={folder}" for folder in crates["serde"].parents[3].glob("*/*/out")]
+    options += ["--edition=2024", "--crate-type=lib", "--cap-lints=allow"]
     result = subprocess.run(
         ["rustc", *options, *arguments],
         cwd=ROOT,

@@ -277,7 +277,7 @@ fn row_state(table: pg_sys::Relation, tid: Tid, key: PartitionNo) -> RowState {
     unsafe {
         let buffer = pg_sys::ReadBuffer(table, block_of(tid));
         pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
-        let page = pg_sys::BufferGetPage!(buffer).get();
+        let page = pg_sys::BufferGetPage!(buffer).get().cast::<std::ffi::c_void>();
         let mut state = RowState::Unknown;
         if (1..=pg_sys::PageGetMaxOffsetNumber!(page).get() as pg_sys::OffsetNumber).contains(&tid.ip_posid)
             && let item = pg_sys::PageGetItemId!(page, tid.ip_posid).get()

@@ -359,7 +359,7 @@ impl Page {
         // the page has the line pointer that `tid` names.
         unsafe {
             pg_sys::LockBuffer(self.0, pg_sys::BUFFER_LOCK_SHARE as i32);
-            let page = pg_sys::BufferGetPage!(self.0).get();
+            let page = pg_sys::BufferGetPage!(self.0).get().cast::<std::ffi::c_void>();
             let rows = pg_sys::PageGetMaxOffsetNumber!(page).get() as pg_sys::OffsetNumber;
             let normal = (1..=rows).contains(&tid.ip_posid)
                 && (*pg_sys::PageGetItemId!(page, tid.ip_posid).get()).lp_flags() == pg_sys::LP_NORMAL;
