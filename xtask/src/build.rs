@@ -8,9 +8,8 @@ use std::process::Command;
 /// Builds the library for this PostgreSQL, and returns its path.
 pub fn library(root: &Path, postgres: &Postgres, profile: &str) -> Result<PathBuf> {
     let target = target(root)?;
-    let cargo = std::env::var("CARGO").unwrap_or("cargo".to_owned());
     // Build only this package with explicit features. In a build of several packages, cargo would unite their features.
-    let status = Command::new(cargo)
+    let status = cargo()
         .current_dir(root)
         .env("PGRX_PG_CONFIG_PATH", &postgres.config)
         // pgrx formats its bindings, which only helps their readers. The official images of Rust have no rustfmt.
@@ -26,6 +25,18 @@ pub fn library(root: &Path, postgres: &Postgres, profile: &str) -> Result<PathBu
     Ok(target.join(folder).join(format!("lib{NAME}.so")))
 }
 
+/// Returns cargo without the variables that `cargo run` has set for this program. The build script of ring watches them,
+/// so pgrx would be compiled again whenever this build follows a direct one.
+fn cargo() -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Runs the program, because rustup has one of this name even if the component is missing.
 fn has_rustfmt(root: &Path) -> bool {
     let program = std::env::var_os("RUSTFMT").unwrap_or("rustfmt".into());
@@ -35,8 +46,7 @@ fn has_rustfmt(root: &Path) -> bool {
 /// Builds the sidecar, and returns its path.
 pub fn sidecar(root: &Path) -> Result<PathBuf> {
     let target = target(root)?;
-    let cargo = std::env::var("CARGO").unwrap_or("cargo".to_owned());
-    let status = Command::new(cargo)
+    let status = cargo()
         .current_dir(root)
         .env("CARGO_TARGET_DIR", &target)
         .args(["build", "--release", "-p", "queen-sidecar"])
