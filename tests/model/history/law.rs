@@ -9,6 +9,7 @@ use super::acks::{batch_query, item_of_batch};
 use super::work::Hold;
 use crate::connection::Json;
 use crate::reference::failures::{Ack, Status};
+use crate::reference::ordered_acks::INVALID_LEASE;
 use crate::reference::{Group, Name, Place, Poll, State};
 use crate::time::{Moment, SECOND};
 use serde_json::{Map, Value, json};
@@ -93,7 +94,9 @@ impl History {
             "lost: the repeated ack of offset {offset} of {place} returns {row}"
         );
         // After a final failure, the messages before it come again, and no completion may pass them.
-        let spares_earlier = position.dead_ahead.contains_key(&offset) && row["error"] == "invalid or expired lease";
+        let is_refused = |why| row["error"].as_str().is_some_and(|error| error.starts_with(why));
+        let spares_earlier = position.dead_ahead.contains_key(&offset)
+            && (is_refused(INVALID_LEASE) || (position.ordered_lease().is_some() && is_refused("unresolvable")));
         ensure!(
             row["noop"].is_true() || spares_earlier || !twins.is_empty(),
             "the repeated ack of offset {offset} of {place} returns {row}"

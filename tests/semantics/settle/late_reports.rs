@@ -109,7 +109,12 @@ async fn a_completion_without_a_lease_id_does_not_pass_the_messages_before_a_dea
     assert_eq!(db.rows(&format!("SELECT dlq FROM queen.nack('{}', 'c', 'no', 'dlq')", batch.lease)).await, "t");
     let without_lease = Batch { lease: String::new(), ..batch };
     assert_eq!(report(&db, &without_lease, "c", "completed").await, (false, false));
-    assert_eq!(db.pop("'q', 'g', batch => 2").await.ids, "a b");
+    let again = db.pop("'q', 'g', batch => 2").await;
+    assert_eq!(again.ids, "a b");
+    // Nor does it pass them while a new lease holds them.
+    assert_eq!(report(&db, &without_lease, "c", "completed").await, (false, false));
+    assert_eq!(report(&db, &again, "a", "retry").await, (true, false));
+    assert_eq!(db.pop("'q', 'g', batch => 1").await.ids, "a");
 }
 
 #[tokio::test]
