@@ -67,6 +67,9 @@ signed_with() {
 }
 signed_with pss ca -sha384 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest
 signed_with sha512 short_root -sha512
+signed_with sha1 ca -sha1
+openssl req -new -x509 -days 2 -nodes -newkey rsa:1024 -out short_key.crt -keyout short_key.key -subj /CN=certified
+issue wildcards ca 'subjectAltName=DNS:*.test,DNS:*.db.test'
 
 printf '[v1]\ndatabase=index\ndefault_md=sha256\nunique_subject=no\n[v2]\ndatabase=index\ndefault_md=sha256\nunique_subject=no\ncrlnumber=number\n' >ca.conf
 echo 01 >number

@@ -140,7 +140,7 @@ fn authorities_and_lists_have_the_limits_that_they_have_in_psql() {
             "{host} hostaddr={address} port={port} user=ada password=s3cret dbname=shop sslmode=verify-full {} {} {}",
             bundle("sslrootcert", columns[1], "crt"),
             bundle("sslcrl", columns[2], "crl"),
-            columns.get(5).unwrap_or(&"")
+            columns.get(5).unwrap_or(&"").replace("{F}", folder)
         );
         let psql = ask_psql(&server, &text, &variables);
         let mut list = Command::new(program());

@@ -43,8 +43,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for Hands
     fn connect(self, socket: S) -> Self::Future {
         Box::pin(async move {
             let mut ssl = self.tls.configure()?;
+            // A final dot only tells the resolver that the name is complete. No certificate has it.
+            let name = self.host.strip_suffix('.').unwrap_or(&self.host);
             let refusal = Arc::new(OnceLock::new());
-            let (mode, host, noted) = (ssl.verify_mode(), self.host.clone(), refusal.clone());
+            let (mode, host, noted) = (ssl.verify_mode(), name.to_owned(), refusal.clone());
             if !mode.is_empty() {
                 ssl.set_verify_callback(mode, move |is_accepted, context| {
                     if !is_accepted {
@@ -54,7 +56,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for Hands
                 });
             }
             // The error's text has its causes already.
-            TlsConnector::new(ssl, &self.host).connect(socket).await.map_err(|error| match refusal.get() {
+            TlsConnector::new(ssl, name).connect(socket).await.map_err(|error| match refusal.get() {
                 Some(reason) => format!("invalid peer certificate: {reason}").into(),
                 None => error.to_string().into(),
             })
@@ -69,7 +71,9 @@ fn reason(context: &X509StoreContextRef, host: &str) -> String {
     let name = format!("CN={}", name.map(|name| String::from_utf8_lossy(name.data().as_slice())).unwrap_or_default());
     let advice = match error.as_raw() {
         code if UNKNOWN_AUTHORITY.contains(&code) => {
-            "; no known authority has signed it, so name the root authority in sslrootcert".to_owned()
+            "; no known authority has signed it, so name the root authority in sslrootcert, and let the server send \
+             any intermediate one"
+                .to_owned()
         }
         code if WRONG_HOST.contains(&code) => format!(
             "; it is not valid for the host {host}; connect by a name that it has, or use sslmode=verify-ca with sslrootcert"

@@ -7,7 +7,7 @@ use crate::warnings::Warnings;
 use crate::watched::{File, Watched};
 use openssl::error::ErrorStack;
 use openssl::pkey::{PKey, Private};
-use openssl::ssl::{ConnectConfiguration, SslConnector, SslMethod, SslVerifyMode, SslVersion};
+use openssl::ssl::{ConnectConfiguration, Ssl, SslConnector, SslContext, SslMethod, SslRef, SslVerifyMode, SslVersion};
 use openssl::x509::X509;
 use std::sync::LazyLock;
 
@@ -30,6 +30,14 @@ struct CertifiedKey {
     certificate: X509,
     intermediates: Vec<X509>,
     key: PKey<Private>,
+}
+
+impl CertifiedKey {
+    fn add_to(&self, ssl: &mut SslRef) -> Result<(), ErrorStack> {
+        ssl.set_certificate(&self.certificate)?;
+        ssl.set_private_key(&self.key)?;
+        self.intermediates.iter().try_for_each(|certificate| ssl.add_chain_cert(certificate.clone()))
+    }
 }
 
 impl Tls {
@@ -70,9 +78,7 @@ impl Tls {
             ssl.set_alpn_protos(b"\x0apostgresql")?;
         }
         if let Some(Some(pair)) = self.identity.as_ref().map(Watched::current).as_deref() {
-            ssl.set_certificate(&pair.certificate)?;
-            ssl.set_private_key(&pair.key)?;
-            pair.intermediates.iter().try_for_each(|certificate| ssl.add_chain_cert(certificate.clone()))?;
+            pair.add_to(&mut ssl)?;
         }
         Ok(ssl)
     }
@@ -98,8 +104,16 @@ fn read_pair(files: &[File]) -> Result<CertifiedKey, InvalidSettings> {
     Ok(CertifiedKey { certificate: chain.remove(0), intermediates: chain, key })
 }
 
-/// A renewal may replace one file after the other.
+/// Refuses a pair that would fail the handshake, after which `sslmode=prefer` would go on in plain text.
 fn check_pair(pair: CertifiedKey) -> Result<CertifiedKey, InvalidSettings> {
-    let fits = pair.certificate.public_key().is_ok_and(|certified| certified.public_eq(&pair.key));
-    fits.then_some(pair).ok_or_else(|| InvalidSettings("sslkey is not the key of sslcert".to_owned()))
+    // A renewal may replace one file after the other.
+    if !pair.certificate.public_key().is_ok_and(|certified| certified.public_eq(&pair.key)) {
+        return Err(InvalidSettings("sslkey is not the key of sslcert".to_owned()));
+    }
+    let trial = || pair.add_to(&mut *Ssl::new(&SslContext::builder(SslMethod::tls_client())?.build())?);
+    trial().map_err(|stack| {
+        let reason = stack.errors().first().and_then(|error| error.reason()).unwrap_or("no reason given");
+        InvalidSettings(format!("OpenSSL refuses the certificate in sslcert ({reason}); issue a new one"))
+    })?;
+    Ok(pair)
 }
