@@ -98,12 +98,17 @@ impl History {
 
     /// A consumer sees the data that was committed with its message.
     fn check_snapshot(&self, delivered: &[(Place, Vec<i64>)]) {
-        let Some(snapshot) = &self.session().snapshot else { return };
         for (place, offsets) in delivered {
-            let partition = snapshot.queues[place.queue].partitions.get(place.partition);
-            let is_seen = |&at: &i64| partition.is_some_and(|seen| seen.messages.iter().any(|one| one.offset == at));
+            let is_seen = |&offset: &i64| self.is_in_snapshot(place, offset);
             ensure!(offsets.iter().all(is_seen), "early: the snapshot lacks some of {offsets:?} of {place}");
         }
+    }
+
+    fn is_in_snapshot(&self, place: &Place, offset: i64) -> bool {
+        self.session().snapshot.as_ref().is_none_or(|snapshot| {
+            let partition = snapshot.queues[place.queue].partitions.get(place.partition);
+            partition.is_some_and(|seen| seen.messages.iter().any(|one| one.offset == offset))
+        })
     }
 
     /// The law of batches: a message whose next failure could be final shares its lease with no other. Returns whether the pop
@@ -255,6 +260,7 @@ impl History {
         if conflates {
             let delay = state.options_at(place).duration("delayedProcessing").unwrap_or(0);
             let newer = partition.since(offsets[offsets.len() - 1] + 1).iter().find(|newer| !newer.is_replay());
+            let newer = newer.filter(|newer| self.is_in_snapshot(place, newer.offset));
             let is_newest = newer.is_none_or(|newer| newer.stored_at + delay >= self.now.earliest);
             ensure!(is_newest && taken.values().flatten().count() <= 1, "{offsets:?} is not the newest of {place}");
             let is_hiding = partition.message(offsets[0]).is_replay() && offsets[0] != first;

@@ -27,7 +27,7 @@ impl History {
             result == "unknown" || state.replayed.contains(id)
         } else if progress.is_settled {
             let decision = self.session().connection.read_rows(&format!(
-                "SELECT action FROM queen.dlq_events(queue => '{queue}', max_rows => NULL)
+                "SELECT action FROM queen.dlq_events(queue => '{queue}', max_rows => 1000000)
                   WHERE consumer_group = '{group}'
                     AND '{id}' = detail ->> CASE WHEN action = 'message_cancelled' THEN 'messageId'
                                                  WHEN action IN ('moved', 'replay_moved', 'repaired') THEN 'originalMessageId' END
