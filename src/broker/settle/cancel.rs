@@ -184,13 +184,16 @@ fn settle(consumer: &Consumer<'_>, offset: Offset) -> Result<CancelResult> {
 pub(super) const MAX_EARLIER_ROWS: i64 = 100;
 
 /// Moves the position past a message that no pop has, and lists the unread messages before it for later pops. Returns
-/// `false` if the group has received the message.
+/// `false` if the group has received the message, or will pass it.
 fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: Offset) -> bool {
     let ((gid, pid), now, first) = (consumer.ids(), clock::now(), held.received.upto + 1);
-    let is_rolled_back = held.rolled_back.iter().any(|&(first, last)| (first..=last).contains(&offset));
+    // A replay ahead of the position is settled if it is for another group, or has run in the place of its original.
+    let is_open = !consumer.foreign_replays().contains(offset) || !matches!(consumer.state_of(offset), State::Settled);
+    let is_rolled_back = is_open && held.rolled_back.iter().any(|&(first, last)| (first..=last).contains(&offset));
+    let is_unread = is_open && offset >= first;
     if is_rolled_back {
         held.received.take_back(offset, offset);
-    } else if offset >= first {
+    } else if is_unread {
         held.received.take_upto(offset);
         let size = 1 + (offset - first) / MAX_EARLIER_ROWS;
         for first in first.through(offset - 1).step_by(size as usize) {
@@ -199,5 +202,5 @@ fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: 
         delivery_hints::add(consumer.tables, consumer.group, pid, clock::now());
     }
     delivery_hints::write_position(consumer, &held);
-    is_rolled_back || offset >= first
+    is_rolled_back || is_unread
 }

@@ -108,6 +108,44 @@ async fn the_columns_of_a_block_may_follow_those_of_an_administrator() {
 }
 
 #[tokio::test]
+async fn a_cancel_changes_no_replay_that_has_run_before_the_key_became_parallel() {
+    let db = Db::new().await;
+    let of_event =
+        |name: &str, call: &str| format!("SELECT {call} FROM queen.messages('q') WHERE payload ->> 'n' = '{name}'");
+    let (cancel, outcome) = ("queen.cancel('q', message_id, 'g')", "(queen.job_result('q', message_id, 'g')).outcome");
+    // The cancel is the first call in parallel, or follows a pop.
+    for (has_run, first, expected) in [
+        (true, "", ["done", "completed", "b c"]),
+        (true, RELEASE_NEXT, ["done", "completed", "b c"]),
+        (false, "", ["cancelled", "cancelled", "b c"]),
+    ] {
+        start_blocked(&db, "{}").await;
+        db.run(&repair("A")).await;
+        if has_run {
+            db.run("SELECT queen.ack_lease(lease_id) FROM queen.pop('q', 'g')").await;
+        }
+        db.run(r#"SELECT queen.configure_group('q', 'g', '{"parallel": "all"}')"#).await;
+        db.run(first).await;
+        let (result, outcome) = (db.rows(&of_event("A", cancel)).await, db.rows(&of_event("A", outcome)).await);
+        assert_eq!([result, outcome, drain(&db, "g").await], expected, "{has_run}; {first}");
+        assert_nothing_is_held_up(&db).await;
+    }
+}
+
+#[tokio::test]
+async fn a_cancel_finds_nothing_to_do_in_the_replay_of_another_group() {
+    let db = Db::new().await;
+    start_blocked(&db, "{}").await;
+    db.run(r#"SELECT queen.configure_group('q', 'other', '{"parallel": "all"}')"#).await;
+    assert_eq!(drain(&db, "other").await, "a b c");
+    publish(&db, "k", "d").await;
+    db.run(&repair("A")).await;
+    let cancel = "SELECT queen.cancel('q', message_id, 'other') FROM queen.messages('q') WHERE payload ->> 'n' = 'A'";
+    assert_eq!(db.rows(cancel).await, "done");
+    assert_eq!([drain(&db, "other").await, drain(&db, "g").await], ["d", "A b c d"]);
+}
+
+#[tokio::test]
 async fn a_completed_replay_stays_completed_when_a_later_job_is_cancelled() {
     let db = Db::new().await;
     let pending = r#"SELECT string_agg(payload ->> 'n', ' ' ORDER BY "offset") FROM queen.messages('q') WHERE status = 'pending'"#;
