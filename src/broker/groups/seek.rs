@@ -152,9 +152,18 @@ pub fn move_behind(
             let consumer = Consumer { tables, queue, partition, group };
             let ended = note_outcomes(&consumer, removed, stored.first, upto, ending);
             let mut own = ended.into_iter().flat_map(|(first, last)| consumer.foreign_replays().cut_out(first, last));
-            has_passed.set(has_passed.get() || own.any(|(first, last)| after_hole(tables, pid, first) <= last));
             let key = Substitutes { tables, group, pid };
-            match key.may_exist().then(|| consumer.position()) {
+            let position = key.may_exist().then(|| consumer.position());
+            // In an ordered key, a passed place can be empty, or have a replay that now comes at its own offset.
+            let loses_message = || match position {
+                Some(Position::Ordered(_) | Position::Unread) => {
+                    !moves::Move::forecast(&consumer, &stored, upto).change.skipped.is_empty()
+                }
+                Some(Position::Parallel(_)) | None => true,
+            };
+            let mut passes_message = || own.any(|(first, last)| after_hole(tables, pid, first) <= last);
+            has_passed.set(has_passed.get() || (passes_message() && loses_message()));
+            match position {
                 Some(Position::Ordered(cursor)) => blocked::before_restart(key, &cursor, upto),
                 Some(Position::Parallel(_)) => blocked::untake_after(key, upto),
                 Some(Position::Unread) | None => {}

@@ -39,6 +39,26 @@ async fn given_up_events_come_again_and_discarded_ones_do_not() {
 }
 
 #[tokio::test]
+async fn a_seek_past_discarded_and_replayed_events_needs_no_allow_skip() {
+    let db = Db::new().await;
+    let replay_in_order = r#"SELECT queen.dlq_move_v1(id) FROM (SELECT id FROM queen.dlq('q') ORDER BY "offset") d"#;
+    // After the rewind, only the events that were satisfied elsewhere would be skipped.
+    for (decision, refusal, delivered) in [
+        (discard("test"), None, "d"),
+        (replay_in_order.to_owned(), None, "d a b c"),
+        (discard("satisfied"), Some("QN015"), "a b c d"),
+    ] {
+        start(&db, "{}").await;
+        db.run(&format!("{GIVE_UP}; SELECT pg_sleep(1)")).await;
+        let before_d = db.rows("SELECT now()").await;
+        publish(&db, "k", "d").await;
+        db.run(&format!("{REWIND}; {decision}")).await;
+        let seek = db.try_rows(&format!("SELECT queen.seek('q', 'g', to_timestamp => '{before_d}')")).await;
+        assert_eq!((seek.err().as_deref(), &*drain(&db, "g").await), (refusal, delivered), "{decision}");
+    }
+}
+
+#[tokio::test]
 async fn a_conflating_group_gets_only_its_newest_message_again() {
     let db = Db::new().await;
     publish(&db, "k", "a b c").await;
