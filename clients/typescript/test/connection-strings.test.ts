@@ -69,6 +69,8 @@ const DIFFERENCES: Record<string, string> = {
   "{AT} {ADA} port={P},{P}": "plain plain",
   // Any option for TLS makes `pg` check the server's certificate, and here no `sslmode` asks for less.
   "{AT} user=certified dbname=shop sslcert={F}/client.crt sslkey={F}/client.key": "refused refused",
+  "{AT} {ADA} sslcert={F}/sha1.crt sslkey={F}/sha1.key": "refused refused",
+  "{AT} {ADA} sslcert={F}/short_key.crt sslkey={F}/short_key.key": "refused refused",
 };
 
 const lines = readFileSync(`${HTTP_TESTS}/connection_strings.txt`, "utf8").split("\n");
