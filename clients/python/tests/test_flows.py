@@ -185,10 +185,9 @@ async def test_the_last_job_runs_only_after_success(album: Album) -> None:
     seal_flow(database, failed)
     seal_flow(database, cancelled)
     assert await album.finish(debounced) == FlowCounts(total=1, completed=1)
-    if album.captured is None:
-        # The tests' server has no background worker, so members are counted only while a worker runs.
-        async with running(Worker(album.member, album.last)):
-            await counted(database, failed, cancelled)
+    # The tests' server has no background worker, so members are counted only while a worker runs.
+    async with running(Worker(album.member, album.last)) if album.captured is None else nullcontext():
+        await counted(database, failed, cancelled)
     assert [flow_state(database, one).state for one in (failed, cancelled)] == ["sealed", "cancelled"]
     assert (flow_state(database, failed).counts.dead, len(album.ends)) == (1, 1)
 

@@ -10,8 +10,6 @@
 //! 2. The commit stores a push with the time, options and groups that apply then. A flush precedes each change of options,
 //!    each new group and each seek to the end. Other seeks go to the beginning.
 //! 3. A pop makes the commit store a duplicate that is unique until it starts. No pop follows such a duplicate.
-//!    Until then, it follows the newest job with its key. If a flow's member may have done so, only `cancelled` of
-//!    `cancel_flow` is compared.
 //! 4. Without a window, a transaction still recognises its own plain keys. That queue gets no plain key twice.
 //! 5. A scheduled message is not answered as the duplicate of a pending push. It is due long after the window.
 
@@ -150,23 +148,13 @@ impl Script {
                     format!("SELECT queen.dlq_purge('{queue}')"),
                     format!("SELECT queen.cancel_timer('{queue}', 't')"),
                     format!("SELECT payload FROM queen.timer('{queue}', 't')"),
-                    format!(
-                        "SELECT queen.cancel_flow($flow){}",
-                        if self.may_have_moved_member() { " -> 'cancelled'" } else { "" }
-                    ),
+                    "SELECT queen.cancel_flow($flow)".to_owned(),
                 ];
                 self.random.choice(calls).unwrap()
             }
         };
         self.may_lack_group |= call.sql.contains("queen.drop_");
         call
-    }
-
-    fn may_have_moved_member(&self) -> bool {
-        let may_be_kept = |call: &Call| {
-            call.place != Place::Before && call.sql.contains("push_to_flow") && call.sql.contains("'started'")
-        };
-        self.calls.iter().skip_while(|call| !may_be_kept(call)).skip(1).any(|call| call.sql.contains("unique_until"))
     }
 
     fn push_options(&mut self, plain_key: &str, place: Place) -> String {
