@@ -1,6 +1,7 @@
 //! Remembers the originals of a transaction's **kept duplicates.** Such a push has `unique_until => 'started'`, and stays
 //! pending although it is a duplicate, because a consumer may get the original before the commit.
 
+use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::broker::storage::find_message::FoundMessage;
 use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::out_of_memory;
@@ -9,7 +10,7 @@ use queen_core::types::{MessageId, Offset};
 use std::cell::RefCell;
 
 /// A message in the partition of its duplicate.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Original {
     pub message_id: MessageId,
     pub offset: Offset,
@@ -75,6 +76,11 @@ pub(super) fn discard(level: i32) {
 
 pub fn original_of(duplicate: MessageId) -> Option<Original> {
     ORIGINALS.with_borrow(|originals| originals.get(&duplicate).copied())
+}
+
+/// Returns `None` unless the push is a kept duplicate.
+pub fn original_of_push(push: &Push<'_>) -> Option<Original> {
+    push.id.filter(|_| push.unique_until == Some(UniqueUntil::Started)).and_then(original_of)
 }
 
 /// Returns the id of the newest kept duplicate of a message.

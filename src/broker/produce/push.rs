@@ -75,10 +75,11 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
 /// Keeps a duplicate for the commit, because it stops being one if a consumer gets the original before then. Returns the id
 /// under which the transaction's message with this key is stored in that case.
 fn keep_duplicate(push: &Push<'_>, original: Original) -> MessageId {
+    let has_no_other_original = |id| kept_duplicates::original_of(id).is_none_or(|other| other == original);
     let id = match pending::add(push) {
         // No other session can get the original.
         Added::Repeats(earlier) if earlier.message_id == original.message_id => return earlier.message_id,
-        Added::Repeats(earlier) if !earlier.is_appended => {
+        Added::Repeats(earlier) if !earlier.is_appended && has_no_other_original(earlier.message_id) => {
             pending::note_returned(earlier.message_id);
             earlier.message_id
         }
@@ -103,7 +104,7 @@ fn still_holds_key(tables: &Tables, queue: Option<&Queue>, earlier: &Earlier, pu
     Ok(match kept_for {
         // The commit will store the kept duplicate if a consumer has started its original.
         Some(original) if !earlier.is_appended => {
-            push.unique_until.is_some() && !unique::is_ended_here(tables, queue, &partition, original)
+            push.unique_until.is_some() && unique::has_started(tables, queue, &partition, original)
         }
         // The search has judged the stored messages, except for a plain key in a queue without a window.
         _ => {

@@ -53,16 +53,21 @@ pub fn original_at_append(
     until: UniqueUntil,
     phase: TransactionPhase,
 ) -> Result<Option<Original>> {
-    let ended = || ended_original(tables, queue, partition, push, phase);
+    let kept = kept_duplicates::original_of_push(push);
+    let suffices = |kept| kept_original_suffices(tables, queue, partition, kept, phase);
     // The search takes the key from an ended original, which later calls of the transaction may still need. A commit
     // searches first, because most originals still wait.
     let is_running = phase == TransactionPhase::Running;
-    if let Some(ended) = is_running.then(ended).flatten() {
-        return Ok(Some(ended));
+    if is_running && kept.map_or(Ok(false), suffices)? {
+        return Ok(kept);
     }
     let key = push.transaction_id.as_deref().unwrap_or_default();
-    let found = original(tables, queue, partition, key, until, Caller::Append(phase))?;
-    Ok(found.map(Original::from).or_else(|| (!is_running).then(ended).flatten()))
+    let found = original(tables, queue, partition, key, until, Caller::Append(phase))?.map(Original::from);
+    // An earlier part of a large append may have stored a kept duplicate, which must not take the place of a queued push.
+    let is_queued = push.id.is_some() && kept.is_none();
+    let found = found.filter(|found| !is_queued || kept_duplicates::original_of(found.message_id).is_none());
+    // A kept duplicate stays with its original, even if a later push has taken over the key.
+    Ok(if !is_running && found != kept && kept.map_or(Ok(false), suffices)? { kept } else { found })
 }
 
 /// Like [`original`], among these messages with the key.
@@ -128,35 +133,36 @@ fn may_drop_duplicate(
 }
 
 fn waits_for_all(readers: &[Consumer<'_>], offset: Offset) -> bool {
-    readers.iter().all(|reader| is_waiting(reader, offset, &reader.state_of(offset)))
+    readers.iter().all(|reader| is_waiting(reader, offset, &state_as_original(reader, offset)))
 }
 
-/// Returns the original of a [kept duplicate](kept_duplicates) if this transaction has ended it for some groups, and it
-/// can do the duplicate's work for the others. Storing the duplicate would undo the cancel.
-fn ended_original(
+/// Returns whether the original of a [kept duplicate](kept_duplicates) can do its work for each group for which this
+/// transaction has not ended it. For the other groups, storing the duplicate would undo the cancel.
+fn kept_original_suffices(
     tables: &Tables,
     queue: &Queue,
     partition: &Partition,
-    push: &Push<'_>,
+    Original { message_id, offset }: Original,
     phase: TransactionPhase,
-) -> Option<Original> {
-    let original @ Original { offset, .. } =
-        kept_duplicates::original_of(push.id?).filter(|_| push.unique_until == Some(UniqueUntil::Started))?;
+) -> Result<bool> {
     let groups = group_cache::of_queue(tables, queue.qid);
     let (ended, others): (Vec<_>, Vec<_>) = Readers::of(tables, queue, partition, &groups)
         .all
         .into_iter()
         .partition(|reader| has_ended_here(reader, offset));
+    if !ended.is_empty() && others.is_empty() {
+        return Ok(true);
+    }
     let waits = || waits_for_all(&others, offset);
-    let suffices =
-        || others.is_empty() || may_drop_duplicate(tables, partition, &others, offset, Caller::Append(phase), waits);
-    (!ended.is_empty() && suffices()).then_some(original)
+    Ok(find_message::is_at(tables, partition.pid, offset, message_id)?
+        && may_drop_duplicate(tables, partition, &others, offset, Caller::Append(phase), waits))
 }
 
-/// Returns whether this transaction has ended the message for a group.
-pub fn is_ended_here(tables: &Tables, queue: &Queue, partition: &Partition, original: Original) -> bool {
+/// Returns whether the original of a kept duplicate has stopped waiting, without this transaction having ended it.
+pub fn has_started(tables: &Tables, queue: &Queue, partition: &Partition, Original { offset, .. }: Original) -> bool {
     let groups = group_cache::of_queue(tables, queue.qid);
-    Readers::of(tables, queue, partition, &groups).all.iter().any(|reader| has_ended_here(reader, original.offset))
+    let readers = Readers::of(tables, queue, partition, &groups).all;
+    !readers.iter().any(|reader| has_ended_here(reader, offset)) && !waits_for_all(&readers, offset)
 }
 
 /// An expiry does not count, because the duplicate has a deadline of its own.

@@ -1,7 +1,7 @@
 //! Writes pushes to a partition that the transaction holds, without their duplicates. A segment is one row that contains
 //! consecutive messages of a partition.
 
-use crate::broker::produce::kept_duplicates::Original;
+use crate::broker::produce::kept_duplicates::{self, Original};
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
 use crate::broker::produce::shared_append;
 use crate::broker::produce::unique;
@@ -169,6 +169,7 @@ impl Writer<'_> {
     }
 
     /// Finds the pushes that duplicate a stored message, marks them in `results`, and returns the other pushes.
+    /// A [kept duplicate](kept_duplicates) yields to a later push with its key, whose caller may have been told `queued`.
     fn deduplicate(
         &self,
         of_partition: &[usize],
@@ -181,16 +182,18 @@ impl Writer<'_> {
 
         let own = if window > Micros::ZERO { None } else { first_offset(partition.pid, before.offset + 1) };
         let mut fresh: Vec<usize> = Vec::with_capacity(of_partition.len());
-        let mut first_with: HashMap<&str, usize> = HashMap::default();
+        let mut holder_of: HashMap<&str, usize> = HashMap::default();
+        let is_kept = |i: usize| kept_duplicates::original_of_push(&pushes[i]).is_some();
         let mut repetitions: Vec<(usize, usize)> = Vec::new();
         for &i in of_partition {
             if let Some(wanted) = pushes[i].transaction_id.as_deref() {
                 let is_due = pushes[i].unique_until == Some(UniqueUntil::Due);
-                if let Some(&original) = first_with.get(wanted).filter(|_| !is_due) {
+                let holder = holder_of.get(wanted).copied();
+                if let Some(original) = holder.filter(|&holder| !is_due && !is_kept(holder)) {
                     repetitions.push((i, original));
                     continue;
                 }
-                let is_first = first_with.insert(wanted, i).is_none();
+                let is_first = holder.is_none();
                 let is_until_started = pushes[i].unique_until == Some(UniqueUntil::Started);
                 // If the queue has no deduplication window, search for duplicates only among the messages that this
                 // transaction has stored.
@@ -215,15 +218,21 @@ impl Writer<'_> {
                     transaction::note_confirmation();
                     results[i] = Some(Pushed { message_id, partition_id: partition.id, offset, duplicate: true });
                     // The transaction may have ended the original, and then used the key again.
-                    if is_until_started {
-                        first_with.remove(wanted);
+                    if is_first && !is_until_started {
+                        holder_of.insert(wanted, i);
                     }
                     continue;
                 }
+                holder_of.insert(wanted, i);
             }
             fresh.push(i);
         }
-
+        fresh.retain(|&i| {
+            let holder = pushes[i].transaction_id.as_deref().filter(|_| is_kept(i)).map(|key| holder_of[key]);
+            let successor = holder.filter(|&holder| holder != i);
+            repetitions.extend(successor.map(|successor| (i, successor)));
+            successor.is_none()
+        });
         Ok((fresh, repetitions))
     }
 

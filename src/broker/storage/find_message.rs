@@ -52,6 +52,12 @@ pub fn find_by_any_id(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result
     search(tables, pid, wanted, |frame| Some(frame.id) == message_id || frame.transaction_id_text() == wanted)
 }
 
+/// Returns whether the message is still stored at `offset`.
+pub fn is_at(tables: &Tables, pid: PartitionNo, offset: Offset, message_id: MessageId) -> Result<bool> {
+    let Some(stored) = segment::holding(tables, pid, offset) else { return Ok(false) };
+    Ok(stored.frame(offset)?.as_frame().id == message_id)
+}
+
 /// Returns the messages with the given transaction id or message id that pass the filter `matches`, sorted by offset.
 fn search(
     tables: &Tables,

@@ -1,5 +1,6 @@
 //! Flows.
 
+mod duplicate_members;
 mod kept_flows;
 mod members;
 mod parked;

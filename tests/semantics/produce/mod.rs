@@ -1,6 +1,7 @@
 //! Pushes, duplicates, timers and schedules.
 
 mod dedup;
+mod kept_duplicates;
 mod large_transactions;
 mod late_ids;
 mod own_pushes;
