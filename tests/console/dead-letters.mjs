@@ -160,7 +160,8 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
         async "the lists show the cause of an error, also after a long text"(browser) {
             const start = "max attempts (3) exhausted after attempt 3: Error: could not sync the customer"
             const errors = [`${start}\ncaused by: Error: connect ECONNREFUSED`, `${start}\n${"an answer ".repeat(60)}\ncaused by: Error: other side closed`]
-            const queue = await failedPayloads(["1", "2"], {}, n => ({ error: errors[n] }))
+            // The overview lists ten failures, so the second must be larger than most that earlier scenarios have left.
+            const queue = await failedPayloads(["1", "2", "3", "4", "5", "6"], {}, n => ({ error: errors[Math.min(n, 1)] }))
             const ada = await person(browser, PLANNER_TOKEN)
             for (const path of [`dead-letters?queue=${queue}`, `dead-letters?queue=${queue}&show=messages`]) {
                 await ada.page.goto(address(path))

@@ -5,6 +5,7 @@ use queen_tests::session::{Session, sqlstate};
 use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// The other library. It rejects each commit if `other.refuse` is on, and runs `other.statement` in each commit.
 const SOURCE: &str = r#"
@@ -73,10 +74,11 @@ fn build_library(folder: &Path) -> PathBuf {
 }
 
 fn start_cluster() -> Cluster {
+    // A second build would overwrite the file while a server loads it.
+    static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| build_library(&queen_tests::folder_for_libraries()));
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
-    let library = build_library(&queen_tests::folder_for_libraries());
     // Neither a worker nor the WAL writer may flush commits that do not flush themselves.
-    let libraries = format!("{}, queen", library.display());
+    let libraries = format!("{}, queen", LIBRARY.display());
     cluster.configure(&[("shared_preload_libraries", &libraries), ("wal_writer_delay", "10s")]);
     cluster.restart();
     cluster

@@ -40,8 +40,9 @@ async fn each_row_is_in_the_copy_after_a_subscription_or_in_its_stream() {
     admin.run("CREATE TABLE t (id bigserial PRIMARY KEY); CREATE TABLE seen (id bigint)").await;
     let produce = "SELECT pg_advisory_xact_lock_shared(1); WITH new AS (INSERT INTO t DEFAULT VALUES RETURNING id)
                    SELECT queen.push('q', to_jsonb(id), CASE id % 3 WHEN 0 THEN 'Default' WHEN 1 THEN 'one' ELSE (id / 200)::text END) FROM new";
-    let pop = "WITH got AS (INSERT INTO seen SELECT payload::bigint FROM queen.pop('q', 'copy', 100000, max_partitions => 0,
-                                                                                   auto_ack => true) RETURNING 1) SELECT count(*) FROM got";
+    let pop =
+        "WITH got AS (INSERT INTO seen SELECT payload::bigint FROM queen.pop('q', 'copy', 100000, max_partitions => 0,
+                   auto_ack => true, subscription_mode => 'new') RETURNING 1) SELECT count(*) FROM got";
     beside(&db, produce, async {
         for _ in 0..tries(500) {
             admin.wait_for("SELECT count(*) > 4 FROM t").await;
