@@ -26,7 +26,15 @@ done
 # The extension is built with the headers in $builds-MAJOR. With another path in each checkout, cargo would compile pgrx again.
 builds=$(.ci/cache.sh folder)/postgresql
 
+# conda-forge's PostgreSQL names no clang. pgrx would search PATH for one, and be compiled again after each change there.
+name_clang() {
+    local clang
+    clang=$("$pg_config" --configure | sed -nE "s/.*'CLANG=([^']*)'.*/\1/p")
+    if [ -x "$clang" ]; then export CLANG_PATH=${CLANG_PATH:-$clang}; fi
+}
+
 if [ $compile_only = yes ]; then
+    name_clang
     for major in "${majors[@]}"; do
         scripts/conda.sh "$builds-$major" "postgresql=$major"
         PGRX_PG_CONFIG_PATH=$builds-$major/bin/pg_config \
@@ -46,6 +54,7 @@ install_server() {
     if [[ $("$pg_config" --version) != "PostgreSQL $1."* ]]; then
         scripts/conda.sh "$builds-$1" "postgresql=$1" || return
         build_config=$builds-$1/bin/pg_config
+        name_clang
     fi
     scripts/conda.sh "$servers/$1" "postgresql=$1" &&
         "$servers/$1/bin/postgres" --version &&
