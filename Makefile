@@ -23,7 +23,7 @@ WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$P
 .DEFAULT_GOAL := help
 .PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest test-job t python-lock test-long test-assert test-versions test-sdk up down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
-.PHONY: platform check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
+.PHONY: platform check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites test-programs lint-programs
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -241,8 +241,10 @@ platform:
 prerequisites: platform
 	@scripts/prerequisites.sh
 
-test-prerequisites: platform
+test-programs: platform
 	@scripts/prerequisites.sh python chromium pgbouncer promtool nginx dpkg-dev valgrind
+
+test-prerequisites: test-programs
 	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages generator-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites
@@ -254,8 +256,10 @@ long-prerequisites: test-prerequisites assert-prerequisites
 assert-prerequisites: platform
 	@scripts/prerequisites.sh python bzip2
 
-lint-prerequisites:
+lint-programs:
 	@scripts/prerequisites.sh python shellcheck
+
+lint-prerequisites: lint-programs
 	@$(MAKE) --silent python-packages clients/typescript/node_modules/.package-lock.json target/biome/$(BIOME_VERSION)
 
 target/biome/$(BIOME_VERSION): | node

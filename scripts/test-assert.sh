@@ -19,9 +19,12 @@ say() { echo "test-assert: $*" >&2; }
 
 # Builds and installs only the parts that the tests use. The programs find libpq by a relative path, because their
 # folder is copied later.
+# The server looks for overruns whenever memory is freed or reset. After each transaction it would also walk through all
+# other memory, which takes a third of the time of the tests. That walk is left to the runs with QUEEN_LONG.
 build() {
     local part
     mkdir "$1/source" && tar -xjf "$1"/*.orig.tar.bz2 -C "$1/source" --strip-components 1 && cd "$1/source" &&
+        sed -i 's/MemoryContextCheck(TopMemoryContext);/if (getenv("QUEEN_LONG")) &/' src/backend/tcop/postgres.c &&
         ./configure -q --prefix=/postgresql --enable-cassert --without-readline --without-zlib CFLAGS=-O1 &&
         make -s -C src/backend generated-headers || return
     for part in src/{backend,backend/snowball,backend/utils/mb/conversion_procs,timezone,interfaces/libpq,pl/plpgsql/src} \

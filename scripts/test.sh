@@ -48,10 +48,13 @@ run_layers() {
 }
 
 run_tests_outside_of_layers() {
+    # Each of these tests sets up two servers, so a short run has only the main one.
+    local databases=tests/databases
+    if [ "${QUEEN_LONG:-}" != 1 ]; then databases+=/test_resize.py::test_a_split_and_a_removal_keep_the_order_and_repeat_nothing; fi
     step "names in the lists of tests" check_listed_tests tests/{long,check}.txt
     step "unit tests of the console" npm --prefix sidecar/console test
     step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
-        tests/{monitoring,packages,scripts,databases}
+        tests/{monitoring,packages,scripts} "$databases"
     step "Debian's package" run_test_of_debian_package
     step "unit tests of queen-jobs" run_unit_tests_of_jobs
     step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
