@@ -156,7 +156,7 @@ def test_a_prefetch_follows_the_vectors(vector: dict[str, Any]) -> None:
             prefetch.note_done(step["done"]["queue"], step["done"]["started_ms"] / 1000)
         assert {queue: prefetch.count(queue, now) for queue in step.get("asks", {})} == step.get("asks", {}), step
         if partitions := step.get("partitions"):
-            assert in_turns(list(range(len(partitions))), partitions) == step["order"], step
+            assert in_turns(list(range(len(partitions))), partitions, step.get("free_slots", 0)) == step["order"], step
         if "keeps" in step:
             prefetch.keep(step["keeps"], now)
         if "pauses" in step:

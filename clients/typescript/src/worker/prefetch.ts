@@ -15,10 +15,14 @@ export const MAX_SETTLE_DELAY = 0.01;
 /** So many times the last prefetch may be unsettled, because several pops share a commit. */
 const UNSETTLED_PREFETCHES = 4;
 
-/** Orders a pop's jobs so that their partitions take turns. Otherwise one key would lose all that are given back. */
-export function inTurns<Job>(jobs: Job[], partitionOf: (job: Job) => string | undefined): Job[] {
+/**
+ * Orders a pop's prefetched jobs so that their partitions take turns. Otherwise one key would lose all that are given back.
+ * Each job that is `starting` in a free slot has had a turn.
+ */
+export function inTurns<Job>(starting: Job[], jobs: Job[], partitionOf: (job: Job) => string | undefined): Job[] {
   if (jobs.every((job) => partitionOf(job) === partitionOf(jobs[0] as Job))) return jobs;
   const counts = new Map<string | undefined, number>();
+  for (const partition of starting.map(partitionOf)) counts.set(partition, (counts.get(partition) ?? 0) + 1);
   const places = jobs.map((job) => {
     const partition = partitionOf(job);
     const turn = counts.get(partition) ?? 0;

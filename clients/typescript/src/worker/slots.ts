@@ -126,7 +126,8 @@ export class Slots {
       taken = popped.filter((held) => !this.#hasPausedKey(held));
     }
     const time = now();
-    this.prefetch.keep(inTurns(taken.splice(this.settings.concurrency - this.running.size), partitionOf), time);
+    const prefetched = taken.splice(this.settings.concurrency - this.running.size);
+    this.prefetch.keep(inTurns(taken, prefetched, partitionOf), time);
     this.#turnEndsAt = time + MAX_TURN;
     clearTimeout(this.#prefetchTimer);
     if (this.prefetch.hasJobs) this.#prefetchTimer = after(MAX_WAIT, () => this.giveBackPrefetched()).unref();

@@ -40,12 +40,20 @@ impl QuickJobs {
     }
 }
 
-/// Orders a pop's jobs so that their partitions take turns. Otherwise one key would lose all that are given back.
-pub(super) fn in_turns<Job>(jobs: VecDeque<Job>, partition_of: impl Fn(&Job) -> Option<&str>) -> VecDeque<Job> {
+/// Orders a pop's prefetched jobs so that their partitions take turns. Otherwise one key would lose all that are given back.
+/// Each job that is `starting` in a free slot has had a turn.
+pub(super) fn in_turns<Job>(
+    starting: &VecDeque<Job>,
+    jobs: VecDeque<Job>,
+    partition_of: impl Fn(&Job) -> Option<&str>,
+) -> VecDeque<Job> {
     if jobs.iter().all(|job| partition_of(job) == partition_of(&jobs[0])) {
         return jobs;
     }
     let mut counts: HashMap<Option<&str>, usize> = HashMap::new();
+    for partition in starting.iter().map(&partition_of) {
+        *counts.entry(partition).or_default() += 1;
+    }
     let mut places = Vec::with_capacity(jobs.len());
     for partition in jobs.iter().map(&partition_of) {
         let turn = counts.entry(partition).or_default();
@@ -120,7 +128,9 @@ mod tests {
                     assert_eq!(json!(quick.count(queue, now)), *count, "{step}");
                 }
                 if let Some(partitions) = step["partitions"].as_array() {
-                    let jobs = in_turns(VecDeque::from_iter(partitions.iter().enumerate()), |(_, name)| name.as_str());
+                    let mut starting = VecDeque::from_iter(partitions.iter().enumerate());
+                    let jobs = starting.split_off(step["free_slots"].as_u64().unwrap_or(0) as usize);
+                    let jobs = in_turns(&starting, jobs, |(_, name)| name.as_str());
                     assert_eq!(json!(Vec::from_iter(jobs.iter().map(|(index, _)| index))), step["order"], "{step}");
                 }
                 if let Some(jobs) = step["keeps"].as_array() {

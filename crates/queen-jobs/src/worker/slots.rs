@@ -59,7 +59,8 @@ impl Slots {
         }
         let starting = senders.len().min(state.free);
         state.free -= starting;
-        let prefetched = in_turns(senders.split_off(starting), |(_, keys)| keys.partition());
+        let prefetched = senders.split_off(starting);
+        let prefetched = in_turns(&senders, prefetched, |(_, keys)| keys.partition());
         if !state.is_closed {
             state.waiting = Waiting::new(prefetched, Instant::now());
         }

@@ -26,16 +26,19 @@ UNSETTLED_PREFETCHES = 4
 _RANKS = {"__URGENT__": -1, "__LOW__": 1}
 
 
-def in_turns(jobs: list[T], partitions: list[str]) -> list[T]:
-    """Order a pop's jobs so that their partitions take turns. Otherwise one key would lose all that are given back."""
+def in_turns(jobs: list[T], partitions: list[str], free_slots: int) -> list[T]:
+    """Return a pop's prefetched jobs, so that their partitions take turns. Each job in a free slot has had a turn.
+
+    Otherwise one key would lose all that are given back.
+    """
     counts = dict.fromkeys(partitions, 0)
     if len(counts) in (1, len(jobs)):
-        return jobs
+        return jobs[free_slots:]
     places = []
     for index, partition in enumerate(partitions):
         places.append((_RANKS.get(partition, 0), counts[partition], index))
         counts[partition] += 1
-    return [jobs[index] for _, _, index in sorted(places)]
+    return [jobs[index] for _, _, index in sorted(places[free_slots:])]
 
 
 class Prefetch(Generic[T]):

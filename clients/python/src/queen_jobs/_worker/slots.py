@@ -97,7 +97,7 @@ class Slots:
             taken = [held for held in taken if held.settlement is None]
         free, self._taken_at = max(0, self.attempts.usable_slots() - len(self.running)), time.monotonic()
         if waiting := taken[free:]:
-            waiting = in_turns(waiting, [held.message.partition or held.context.key or "" for held in waiting])
+            waiting = in_turns(taken, [held.message.partition or held.context.key or "" for held in taken], free)
         self.prefetch.keep(waiting, self._taken_at)
         if self._prefetch_timer:
             self._prefetch_timer.cancel()
