@@ -12,6 +12,8 @@ pub fn library(root: &Path, postgres: &Postgres, profile: &str) -> Result<PathBu
     let status = cargo()
         .current_dir(root)
         .env("PGRX_PG_CONFIG_PATH", &postgres.config)
+        // make sets this one, too, and pgrx is compiled again whenever it changes.
+        .env("PG_CONFIG", &postgres.config)
         // pgrx formats its bindings, which only helps their readers. The official images of Rust have no rustfmt.
         .envs((!has_rustfmt(root)).then_some(("RUSTFMT", "true")))
         .env("CARGO_TARGET_DIR", &target)
