@@ -62,12 +62,23 @@ pub fn original_at_append(
         return Ok(kept);
     }
     let key = push.transaction_id.as_deref().unwrap_or_default();
-    let found = original(tables, queue, partition, key, until, Caller::Append(phase))?.map(Original::from);
-    // An earlier part of a large append may have stored a kept duplicate, which must not take the place of a queued push.
-    let is_queued = push.id.is_some() && kept.is_none();
-    let found = found.filter(|found| !is_queued || kept_duplicates::original_of(found.message_id).is_none());
+    let with_key = find_message::find(tables, partition.pid, key)?;
+    let found = (kept.and_then(|_| stored_successor(tables, partition, push, &with_key)))
+        .or_else(|| first_original(tables, queue, partition, key, until, Caller::Append(phase), &with_key))
+        .map(Original::from);
     // A kept duplicate stays with its original, even if a later push has taken over the key.
     Ok(if !is_running && found != kept && kept.map_or(Ok(false), suffices)? { kept } else { found })
+}
+
+/// Returns the last of these messages that this transaction has pushed after `push`, which must not be stored behind it.
+fn stored_successor(
+    tables: &Tables,
+    partition: &Partition,
+    push: &Push<'_>,
+    with_key: &[FoundMessage],
+) -> Option<FoundMessage> {
+    let is_own = |offset| segment::at_or_before(tables, partition.pid, offset).is_some_and(|head| head.origin.is_own());
+    with_key.iter().copied().rfind(|one| push.id.is_some_and(|id| id < one.message_id) && is_own(one.offset))
 }
 
 /// Like [`original`], among these messages with the key.

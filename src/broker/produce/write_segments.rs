@@ -214,7 +214,11 @@ impl Writer<'_> {
                     ),
                     None => None,
                 };
-                if let Some(Original { message_id, offset }) = original {
+                // An earlier part of a large append may have stored a kept duplicate.
+                let yields = |found: &Original| {
+                    kept_duplicates::original_of(found.message_id).is_some() && pushes[i].id.is_some() && !is_kept(i)
+                };
+                if let Some(Original { message_id, offset }) = original.filter(|found| !yields(found)) {
                     transaction::note_confirmation();
                     results[i] = Some(Pushed { message_id, partition_id: partition.id, offset, duplicate: true });
                     // The transaction may have ended the original, and then used the key again.

@@ -418,9 +418,8 @@ impl<'t> Scan<'t> {
 
     /// Returns the current row's `xmin` if it belongs to this transaction or one of its subtransactions.
     fn own_writer(&self) -> Option<pg_sys::TransactionId> {
-        let xmin = self.current()?.origin.writer()?;
-        // SAFETY: `TransactionIdIsCurrentTransactionId` only reads the state of this backend.
-        unsafe { pg_sys::TransactionIdIsCurrentTransactionId(xmin) }.then_some(xmin)
+        let origin = self.current()?.origin;
+        origin.writer().filter(|_| origin.is_own())
     }
 }
 

@@ -60,6 +60,12 @@ impl Origin {
         (self.flags & frozen != frozen).then_some(self.xmin)
     }
 
+    /// Returns whether the writer is this transaction or one of its subtransactions.
+    pub fn is_own(self) -> bool {
+        // SAFETY: `TransactionIdIsCurrentTransactionId` only reads the state of this backend.
+        self.writer().is_some_and(|xmin| unsafe { pg_sys::TransactionIdIsCurrentTransactionId(xmin) })
+    }
+
     /// Returns the writer, unless PostgreSQL has marked the row as committed.
     pub(in crate::pg) fn unconfirmed_writer(self) -> Option<pg_sys::TransactionId> {
         (self.flags & pg_sys::HEAP_XMIN_COMMITTED as u16 == 0).then_some(self.xmin)
