@@ -13,7 +13,7 @@ async fn worker(parallel: &str, rate: i32, status: &str) -> Backend {
     );
     backend.run(&format!("SELECT queen.configure('q', '{options}'), queen.configure_group('q', 'g')")).await;
     backend.run(POP).await;
-    // A commit that takes over 50 ms gives each further key a second hint, which costs a pop one visit. So commits are small.
+    // A commit that takes over 50 ms gives its keys a second hint, and each costs a pop one visit. So commits are small.
     let push = async |first: usize, last: usize| {
         let pushes = "PERFORM queen.push_many('q', '{1, 2, 3, 4}', 'k' || k); IF k % 20 = 0 THEN COMMIT; END IF;";
         backend.run(&format!("DO $$ BEGIN FOR k IN {first}..{last} LOOP {pushes} END LOOP; END $$")).await;
