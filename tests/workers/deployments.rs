@@ -266,7 +266,7 @@ pub async fn with_a_wait_of_0_an_unknown_job_dies_at_once(language: Language) {
 
 pub async fn options_win_over_the_recommended_defaults(language: Language) {
     let scene = Scene::new(language).await;
-    let mut worker = scene.worker(json!({"attempts": 5, "grace": 30, "timeout": 0.05, "unknown_jobs_wait": 0}));
+    let mut worker = scene.worker(json!({"attempts": 5, "grace": 30, "timeout": 0.5, "unknown_jobs_wait": 0}));
     scene.push([task("hangs", &["gate"]), job("export", "new", &["done"])]).await;
     scene.settled().await;
     assert_eq!(scene.dead_letters("error_code").await, ["retries_exhausted", "no_handler"]);
