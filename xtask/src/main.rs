@@ -7,7 +7,6 @@
 //! cargo xtask layers                           check which module uses which, and the guards: layers.rs, guards.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/
-//! cargo xtask tests [--gone]                   list the tests, or those of the last release that are gone
 //! cargo xtask release NEXT [--tested]          release this version, and begin the version NEXT
 //! ```
 //!
@@ -52,7 +51,6 @@ const USAGE: &str = "usage: cargo xtask schema [--write | --check]
        cargo xtask layers
        cargo xtask install [PG_CONFIG] [PROFILE]
        cargo xtask package [PG_CONFIG]
-       cargo xtask tests [--gone]
        cargo xtask release NEXT_VERSION [--tested]";
 
 fn main() -> ExitCode {
@@ -83,8 +81,6 @@ fn run() -> Result<()> {
             install::run(&root, &Postgres::find(rest.first().copied())?, rest.get(1).copied().unwrap_or("release"))?
         }
         ["package", rest @ ..] if rest.len() <= 1 => package::run(&root, &Postgres::find(rest.first().copied())?)?,
-        ["tests"] => print!("{}", release::test_names::list(&root)?),
-        ["tests", "--gone"] => release::test_names::check(&root)?,
         ["release", next] => release::run(&root, &Postgres::find(None)?, next, release::Tests::Run)?,
         ["release", next, "--tested"] | ["release", "--tested", next] => {
             release::run(&root, &Postgres::find(None)?, next, release::Tests::HavePassed)?

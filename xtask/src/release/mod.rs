@@ -2,7 +2,6 @@
 
 mod examples;
 mod retire;
-pub mod test_names;
 mod version;
 
 use crate::postgres::Postgres;
@@ -60,7 +59,6 @@ impl Steps<'_> {
         let heading = format!("## {VERSION}{UNRELEASED}");
         ensure!(self.changelog()?.contains(&heading), "CHANGELOG.md has no section \"{heading}\"");
         version::check(self.root)?;
-        test_names::check(self.root)?;
         released::check(self.root)?;
         schema::check(self.root)
     }
@@ -73,7 +71,6 @@ impl Steps<'_> {
         let folder = format!("tests/releases/{VERSION}");
         let frozen = root.join(&folder);
         examples::freeze(root, &frozen.join("examples"))?;
-        fs::write(frozen.join(test_names::FILE), test_names::list(root)?)?;
         for file in GOLDEN_FILES {
             fs::copy(root.join("tests/sql").join(file), frozen.join(file))?;
         }

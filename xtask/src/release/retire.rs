@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 /// The files and folders of a release that only hold programs, their requests and their output.
-const PROGRAMS: [&str; 12] = [
+const PROGRAMS: [&str; 11] = [
     "differences",
     "errors.out",
     "errors.sql",
@@ -14,7 +14,6 @@ const PROGRAMS: [&str; 12] = [
     "libraries.tar.gz",
     "library-programs.tar.gz",
     "surface.json",
-    "tests.txt",
     "tour.out",
     "tour.sql",
     "worker-programs.tar.gz",
