@@ -31,6 +31,8 @@ data_set shop fill --freeze --expect "$frozen/expect.json"
 "$bin/pg_dump" "${connection[@]}" shop | gzip -9n >"$frozen/dump.sql.gz"
 data_set shop check --expect "$frozen/expect.json"
 
+# Without this right, the sidecar cannot know whether another tenant's queue is encrypted, and refuses to buffer its pushes.
+"$bin/psql" -Xq "${connection[@]}" -c 'CREATE ROLE queen_http LOGIN' -c 'GRANT SET ON PARAMETER queen.tenant TO queen_http'
 # tests/http/released_buffers.rs expects these pushes.
 url=$(QUEEN_TENANCY_HEADER=1 QUEEN_KV_TRUSTED_PROXY=1 start_sidecar "$folder" 6432 postgres 0)
 # post PATH BODY [OPTION_OF_CURL...]
