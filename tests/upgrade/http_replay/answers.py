@@ -57,6 +57,8 @@ def play(server, requests):
     answers = {}
     for number, request in enumerate(sorted(requests, key=lambda r: (phase(r.operation), r)), 1):
         scene = shared if is_read(request.operation) else scene_for(server, request.operation, number)
+        if "<previewId>" in request.path:
+            scene.preview(request.body)
         status, document = server.send(request.method, scene.fill(request.target), scene.fill(request.body))
         answers[request] = answer_of(status, None if request.operation in WITHOUT_KEYS else document, scene)
     return answers

@@ -11,7 +11,7 @@ from server import ADA, GRACE
 
 API = "/api/v1"
 NO_SUCH_ID = "0190aaaa-0000-7000-8000-000000000000"
-IDS = ["partitionId", "transactionId", "leaseId", "id", "fingerprint", "planId", "messageId", "flowId"]
+IDS = ["partitionId", "transactionId", "leaseId", "id", "fingerprint", "planId", "messageId", "flowId", "previewId"]
 PAYLOAD = {"n": 1, "order": 1007, "job_type": "mail"}
 
 
@@ -117,6 +117,12 @@ class Scene:
     def end_canary(self):
         self.sql("UPDATE queen.replay_plan SET state = 'canary_done' WHERE state = 'running'")
 
+    def preview(self, body):
+        """A confirmation repeats the body of its preview."""
+        status, answer = self.server.send("POST", f"{API}/previews", self.fill(body))
+        if status == 200:
+            self.values["previewId"] = answer["previewId"]
+
     def fill_all_lists(self):
         Scene(self.server, "lagging").backlog()
         # This lag lies between the thresholds that requests name and the default of an hour.
@@ -141,6 +147,7 @@ class Scene:
 # The first pattern that an operation matches gives the steps of its scene.
 STEPS = [
     (r"/pop$", [Scene.configure, Scene.backlog]),
+    (r"/previews/.*/confirm", [Scene.backlog]),
     (r"/pop/", [Scene.backlog]),
     (r"/result/reveal$", [Scene.job_with_result]),
     (r"/dlq/.*/reveal$", [Scene.known_dead_letter]),
