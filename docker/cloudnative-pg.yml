@@ -14,7 +14,7 @@ spec:
     extensions:
       - name: queen
         image:
-          reference: REGISTRY/queen-files:0.9.0-pg18
+          reference: REGISTRY/queen-files:0.10.0-pg18
     shared_preload_libraries: [queen]
     # These end the transactions of a pod whose node has vanished.
     parameters: { tcp_keepalives_idle: "30", tcp_keepalives_interval: "10", tcp_keepalives_count: "3" }
@@ -36,4 +36,4 @@ spec:
   name: shop
   owner: shop
   extensions:
-    - { name: queen, version: "0.9.0" }
+    - { name: queen, version: "0.10.0" }

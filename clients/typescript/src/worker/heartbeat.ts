@@ -10,7 +10,7 @@ import type { Settings } from "./settings.js";
 import { REPORT } from "./statements.js";
 
 /** A test compares it with those of package.json and the workspace. Bundlers lose a package.json. */
-export const VERSION = "0.9.0";
+export const VERSION = "0.10.0";
 
 const REPORT_SECONDS = 10;
 

@@ -17,7 +17,7 @@ from .._common.log import logger
 from .blocked_keys import BlockedKeys
 from .settings import WorkerSettings
 
-LIBRARY = "python 0.9.0"
+LIBRARY = "python 0.10.0"
 
 PERIOD = 10.0
 """The time between two reports, in seconds."""
