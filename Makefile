@@ -30,7 +30,7 @@ help: ## list the targets
 	@echo "PG_CONFIG selects the PostgreSQL (now: $(PG_CONFIG))."
 
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
-	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) demo/run.sh
+	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) examples/demo/run.sh
 
 check: prerequisites lint-prerequisites ## run the linters and the quickest tests; do this before each commit
 	@$(WRITABLE) scripts/check.sh
@@ -128,7 +128,7 @@ lint-dependencies:
 	scripts/check-dependencies.sh
 # These workspaces use our crates, and no test builds them. To update their lock files, run the commands without --locked.
 	$(CARGO) update --quiet --workspace --locked --manifest-path benches/jobs/libraries/Cargo.toml
-	$(CARGO) update --quiet --workspace --locked --manifest-path fuzz/Cargo.toml
+	$(CARGO) update --quiet --workspace --locked --manifest-path tests/fuzz/Cargo.toml
 lint-console:
 	scripts/check-console.sh
 lint-workflows:
@@ -218,7 +218,7 @@ test-site: docs ## search and read that site in a browser
 pictures: install console-packages ## take the manual's pictures of the web console
 	@scripts/prerequisites.sh chromium
 	$(CARGO) build --release -p queen-sidecar
-	demo/pictures.sh
+	examples/demo/pictures.sh
 
 install: prerequisites ## build the extension, and install it into PostgreSQL; with DESTDIR, below that folder
 	$(CARGO) xtask install "$(PG_CONFIG)" release

@@ -10,7 +10,7 @@ if [ $# != 0 ]; then
         echo "the tag is \"$1\", but this commit has the version $version, whose tag is v$version" >&2
         exit 1
     fi
-    if ! grep -qF "/queen--$version.sql" released.sha256; then
+    if ! grep -qF "/queen--$version.sql" sql/released.sha256; then
         echo "$version is not released: let \`cargo xtask release\` make the tag" >&2
         exit 1
     fi

@@ -23,7 +23,7 @@ fn recipes_in(path: &Path) -> Vec<String> {
 #[tokio::test]
 async fn each_recipe_replays_all_messages_of_a_key_in_stored_order() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let recipes = ["README.md", "docs", "demo"].map(|path| recipes_in(&root.join(path))).concat();
+    let recipes = ["README.md", "docs", "examples/demo"].map(|path| recipes_in(&root.join(path))).concat();
     assert!(recipes.len() >= 6, "{recipes:?}");
     let session = new_database().await;
     for recipe in recipes {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 /// Released files never change, so they name the pages of their time.
-const FROZEN: [&str; 3] = ["sql/full", "shards/full", "tests/releases"];
+const FROZEN: [&str; 3] = ["sql/full", "sql/shards/full", "tests/releases"];
 
 /// The Markdown files that a benchmark and the build of the site write.
 const OUTPUTS: [&str; 2] = ["report.md", "schemas.md"];

@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PG_CONFIG = os.environ.get("PG_CONFIG") or subprocess.check_output([ROOT / "scripts/pg-config.sh"], text=True).strip()
-RELEASE = re.findall(r"/queen--(.+)\.sql", (ROOT / "released.sha256").read_text())[-1]
+RELEASE = re.findall(r"/queen--(.+)\.sql", (ROOT / "sql/released.sha256").read_text())[-1]
 LANGUAGES = {"python": "main.py", "typescript": "main.ts", "rust": "main.rs"}
 
 

@@ -14,8 +14,8 @@ ROOT = Path(__file__).resolve().parents[2]
     [("0.2.0", "v0.2.0", ""), ("0.2.0", "v0.1.0", "whose tag is v0.2.0"), ("99.0.0", "v99.0.0", "is not released")],
 )
 def test_a_tag_must_be_that_of_a_released_version(tmp_path, version, tag, error):
-    (tmp_path / "scripts").mkdir()
-    for file in ["scripts/version.sh", "released.sha256"]:
+    for file in ["scripts/version.sh", "sql/released.sha256"]:
+        (tmp_path / file).parent.mkdir()
         shutil.copy(ROOT / file, tmp_path / file)
     (tmp_path / "Cargo.toml").write_text(f'[workspace.package]\nversion = "{version}"\n')
     result = subprocess.run([tmp_path / "scripts/version.sh", tag], capture_output=True, text=True)

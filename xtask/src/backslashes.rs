@@ -11,7 +11,7 @@ use std::path::Path;
 /// Fails if the install scripts, the steps of the update or the sidecar's queries have such a literal.
 pub fn check(root: &Path) -> Result<()> {
     let mut scripts = vec![("sql/".to_owned(), schema::assemble(root)?)];
-    for folder in ["sql/update", "shards", "sidecar/sql"] {
+    for folder in ["sql/update", "sql/shards", "sidecar/sql"] {
         for entry in fs::read_dir(root.join(folder))? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "sql") {

@@ -1,11 +1,11 @@
-//! The install scripts of the released versions. `released.sha256` lists them, oldest first, with their hashes.
+//! The install scripts of the released versions. `sql/released.sha256` lists them, oldest first, with their hashes.
 
 use eyre::{Context, OptionExt, Result, ensure};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-const LIST: &str = "released.sha256";
+const LIST: &str = "sql/released.sha256";
 
 /// One version of an extension.
 pub struct Release {
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn a_changed_script_is_named() {
         let root = std::env::temp_dir().join(format!("queen-xtask-{}-released", std::process::id()));
-        fs::create_dir_all(&root).unwrap();
+        fs::create_dir_all(root.join("sql")).unwrap();
         let hash_of_nothing = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         fs::write(root.join(LIST), format!("{hash_of_nothing}  queen--1.0.0.sql\n")).unwrap();
         fs::write(root.join("queen--1.0.0.sql"), "").unwrap();

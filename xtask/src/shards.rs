@@ -11,7 +11,7 @@ const VERSION: &str = "0.9.0";
 
 /// Returns the control file, the install scripts of all versions, and a script that leads from each to the last.
 pub fn extension_files(root: &Path) -> Result<Vec<(String, String)>> {
-    let folder = root.join("shards");
+    let folder = root.join("sql/shards");
     let update = update::with_checks(&root.join("sql/update"), &read(&folder.join("update.sql"))?)?;
     let mut files = vec![
         (format!("{NAME}.control"), read(&folder.join("queen_shards.control"))?),

@@ -13,7 +13,7 @@ pub fn all_scripts(sql: &Path) -> Result<BTreeSet<String>> {
         scripts.extend(folder_scripts(sql, &folder)?);
         for path in folder_entries(&sql.join(&folder))? {
             let name = relative_path(sql, &path)?;
-            if path.is_dir() && name != "full" && name != "update" {
+            if path.is_dir() && !["full", "shards", "update"].contains(&name.as_str()) {
                 folders.push(name);
             }
         }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-#[path = "../../../fuzz/bodies.rs"]
+#[path = "../../../tests/fuzz/bodies.rs"]
 mod bodies;
 
 use queen_core::segment::{EncodeOptions, NewFrame, encode};

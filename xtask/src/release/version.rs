@@ -21,7 +21,7 @@ const PLACES: [(&str, &str); 12] = [
     ("tests/sql/harness.out", "| {} "),
 ];
 /// Cargo's lock files that have crates of the workspace.
-const LOCK_FILES: [&str; 3] = ["Cargo.lock", "fuzz/Cargo.lock", "benches/jobs/libraries/Cargo.lock"];
+const LOCK_FILES: [&str; 3] = ["Cargo.lock", "tests/fuzz/Cargo.lock", "benches/jobs/libraries/Cargo.lock"];
 
 /// Fails unless `next` is a version after this one.
 pub fn require_later(next: &str) -> Result<()> {

@@ -6,7 +6,7 @@ use crate::encryption::{Check, Mode};
 use fastrand::Rng;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-#[path = "../../../../fuzz/connection_string.rs"]
+#[path = "../../../../tests/fuzz/connection_string.rs"]
 mod fuzz;
 
 fn read(text: &str) -> Result<Settings, InvalidSettings> {

@@ -2,7 +2,7 @@
 # started. In a terminal, the console stays open until Ctrl+C.
 
 heading "The web console shows current problems"
-sql -f "$root/demo/shop.sql" >/dev/null
+sql -f "$root/examples/demo/shop.sql" >/dev/null
 request GET /api/v1/dlq/failures
 expect "dead letters of two kinds" 2 "$(field '{total}')"
 request GET /api/v1/jobs/counts

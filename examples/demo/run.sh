@@ -2,9 +2,9 @@
 # Shows a tour of queen in a temporary PostgreSQL cluster. Each step shows its SQL and the result, and checks the
 # result. The exit status is 0 only if all checks passed.
 set -euo pipefail
-source "$(dirname "$0")/../scripts/cluster.sh"
-source "$(dirname "$0")/../scripts/sidecar.sh"
-source "$(dirname "$0")/../scripts/build.sh"
+source "$(dirname "$0")/../../scripts/cluster.sh"
+source "$(dirname "$0")/../../scripts/sidecar.sh"
+source "$(dirname "$0")/../../scripts/build.sh"
 source "$(dirname "$0")/screen.sh"
 
 install_extension

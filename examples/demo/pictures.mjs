@@ -5,7 +5,7 @@ import { createHmac } from "node:crypto"
 import { mkdirSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
 
-const { chromium } = createRequire(new URL("../sidecar/console/package.json", import.meta.url))("playwright-core")
+const { chromium } = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))("playwright-core")
 const [server, folder] = process.argv.slice(2)
 const TIMEOUT = 180_000
 
