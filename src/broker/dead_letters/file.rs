@@ -1,5 +1,5 @@
 //! Creates the dead letter of a failed message, in the transaction that moves the consumer group past that message.
-//! [`queen_core::delivery::ack::settle`] and `claim/undeliverable.rs` decide when a message becomes a dead letter.
+//! [`queen_core::delivery::ack::settle`] and `consume/read/undeliverable.rs` decide when a message becomes a dead letter.
 //!
 //! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`.
 //! It does fail while keys that it needs are missing or invalid.

@@ -59,11 +59,7 @@ pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
 }
 
 fn cut(reason: &str) -> &str {
-    let mut end = reason.len().min(MAX_REASON_BYTES);
-    while !reason.is_char_boundary(end) {
-        end -= 1;
-    }
-    &reason[..end]
+    &reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]
 }
 
 /// A new dead letter that counts towards pausing its group automatically (queue option `autoPauseCount`).

@@ -221,10 +221,7 @@ fn cut(text: &str, max_lines: usize, max_bytes: usize) -> String {
 }
 
 fn mask_start(text: &str) -> String {
-    let mut end = text.len().min(MAX_MASKED_BYTES);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = text.floor_char_boundary(MAX_MASKED_BYTES);
     let mut start = &text[..end];
     if end < text.len() {
         // Remove the last word of a text that was cut, because this word could be the first half of a credential, which

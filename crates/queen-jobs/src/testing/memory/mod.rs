@@ -45,7 +45,7 @@ const DECLARE_INTERVAL: f64 = 3600.0;
 /// schedule or a limit differently, the last declaration holds, and keys do not take turns.
 ///
 /// A queue can have one [`Subscriber`](crate::Subscriber), whose `rebuild_of` has no effect. A dead
-/// letter blocks its key only if the subscriber calls `block_on_dead_letter(true)`, and then until the test ends.
+/// letter blocks its key until the test ends, unless the subscriber calls `block_on_dead_letter(false)`.
 /// With [`StartAt::Now`](crate::StartAt::Now), the events from before its first start count as ignored.
 ///
 /// With a paused clock (`#[tokio::test(start_paused = true)]`), pauses between attempts take no time.
