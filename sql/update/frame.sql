@@ -144,20 +144,28 @@ FOR item IN SELECT p.*, p.oid::regprocedure AS signature, left(p.proname, -lengt
     BEGIN
         EXECUTE format('DROP ROUTINE %s', item.signature);
     EXCEPTION WHEN dependent_objects_still_exist THEN
+        GET STACKED DIAGNOSTICS dependents = PG_EXCEPTION_DETAIL;
         IF to_regproc('queen.' || quote_ident(item.successor)) IS NULL THEN
-            GET STACKED DIAGNOSTICS dependents = PG_EXCEPTION_DETAIL;
             RAISE EXCEPTION 'queen cannot be updated, because queen.% is removed, and other objects depend on it', item.successor
                   USING ERRCODE = 'dependent_objects_still_exist', DETAIL = replace(dependents, item.proname, item.successor),
                         HINT = 'Let them call the successor that the changelog names, or drop them. Then repeat the command.';
         END IF;
-        EXECUTE format('CREATE OR REPLACE FUNCTION queen.%I(%s) RETURNS %s LANGUAGE sql %s AS %L', item.proname,
-                       pg_get_function_arguments(item.oid), pg_get_function_result(item.oid),
-                       CASE item.provolatile WHEN 'v' THEN 'VOLATILE' ELSE 'STABLE' END,
-                       format('SELECT %s FROM queen.%I(%s)',
-                              coalesce((SELECT string_agg(quote_ident(a.name), ', ' ORDER BY a.n)
-                                          FROM unnest(item.proargnames, item.proargmodes) WITH ORDINALITY a(name, mode, n)
-                                         WHERE a.mode IN ('o', 'b', 't')), '*'),
-                              item.successor, (SELECT string_agg('$' || n, ', ') FROM generate_series(1, item.pronargs) n)));
+        BEGIN
+            -- An extension's script runs without this check, which finds each column and argument that the successor lacks.
+            SET LOCAL check_function_bodies = on;
+            EXECUTE format('CREATE OR REPLACE FUNCTION queen.%I(%s) RETURNS %s LANGUAGE sql %s AS %L', item.proname,
+                           pg_get_function_arguments(item.oid), pg_get_function_result(item.oid),
+                           CASE item.provolatile WHEN 'v' THEN 'VOLATILE' ELSE 'STABLE' END,
+                           format('SELECT %s FROM queen.%I(%s)',
+                                  coalesce((SELECT string_agg(quote_ident(a.name), ', ' ORDER BY a.n)
+                                              FROM unnest(item.proargnames, item.proargmodes) WITH ORDINALITY a(name, mode, n)
+                                             WHERE a.mode IN ('o', 'b', 't')), '*'),
+                                  item.successor, (SELECT string_agg('$' || n, ', ') FROM generate_series(1, item.pronargs) n)));
+        EXCEPTION WHEN syntax_error_or_access_rule_violation THEN
+            RAISE EXCEPTION 'queen cannot be updated, because queen.% has changed (%), and other objects depend on it', item.successor, SQLERRM
+                  USING ERRCODE = 'dependent_objects_still_exist', DETAIL = replace(dependents, item.proname, item.successor),
+                        HINT = 'Drop them, repeat the command, and create them again.';
+        END;
         EXECUTE format('ALTER EXTENSION queen DROP FUNCTION %s', item.signature);
         RAISE WARNING 'function % stays, because objects of yours depend on it', item.signature
               USING HINT = format('It calls queen.%s. Drop it when nothing uses it any more.', item.successor);

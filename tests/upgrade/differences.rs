@@ -35,6 +35,35 @@ fn lines_without_step<'a>(list: &'a str, changelog: &str) -> Vec<&'a str> {
     list.split("\n\n").flat_map(claims).filter(|line| !names_a_step(line)).collect()
 }
 
+/// Returns the lines of `surface.txt` whose object none of their steps names.
+fn lines_of_unnamed_objects<'a>(list: &'a str, changelog: &str) -> Vec<&'a str> {
+    let section = changelog.split("\n## ").nth(1).expect("a section");
+    let text_of = |step: &str| {
+        let text = section.split_once(&format!("#### {step}\n")).map_or("", |(_, text)| text);
+        format!("{step} {}", text.split("\n###").next().unwrap_or_default())
+    };
+    let unnamed = |paragraph: &'a str| {
+        let steps: String = paragraph.lines().filter_map(|line| line.strip_prefix("# Step: ")).map(text_of).collect();
+        let is_named = move |object: &str| {
+            let name = object.trim_start_matches("queen.");
+            steps.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == name)
+        };
+        let entries = paragraph.lines().filter(|line| !line.is_empty() && !line.starts_with("# "));
+        entries.filter(move |line| !line.split(": ").nth(1).is_some_and(&is_named))
+    };
+    list.split("\n\n").flat_map(unnamed).collect()
+}
+
+#[test]
+fn the_step_of_a_changed_object_names_it() {
+    let list = fs::read_to_string(frozen(last_release(), "differences/surface.txt")).unwrap_or_default();
+    assert_eq!(lines_of_unnamed_objects(&list, CHANGELOG), [""; 0]);
+
+    let changelog = "# Changes\n\n## 2.0.0\n\n#### A\n\nCall `queen.push_many`.\n\n#### `pop` is gone\n\n";
+    let list = "# Step: A\nf: push_many: x\nf: push: x\nf: pop: x\n\n# Step: `pop` is gone\nf: pop: x\n";
+    assert_eq!(lines_of_unnamed_objects(list, changelog), ["f: push: x", "f: pop: x"]);
+}
+
 #[test]
 fn each_difference_names_an_upgrade_step() {
     for list in fs::read_dir(frozen(last_release(), "differences")).into_iter().flatten() {

@@ -7,14 +7,15 @@ use queen_tests::{Cluster, shared_cluster};
 #[test]
 fn every_function_of_the_library_names_both_versions_and_the_command() {
     // Calls each one with NULLs. STRICT functions would not be entered. The triggers that a restore fires must work,
-    // because a dump is restored into the version that wrote it.
+    // because a dump is restored into the version that wrote it. `payload_matches` reads nothing but its arguments.
     let calls = "DO $$
         DECLARE f record; hint text; called int := 0;
         BEGIN
             FOR f IN SELECT oid::regprocedure AS signature, format('%s queen.%I(%s)', CASE prokind WHEN 'p' THEN 'CALL' ELSE 'SELECT' END,
                             proname, (SELECT string_agg('NULL::' || t::regtype, ', ') FROM unnest(proargtypes::oid[]) t)) AS call
                        FROM pg_proc WHERE probin LIKE '%queen'
-                        AND proname NOT IN ('note_restore', 'compatibility_changed', 'grants_changed', 'grantee_in') LOOP
+                        AND proname NOT IN ('note_restore', 'compatibility_changed', 'grants_changed', 'grantee_in',
+                                            'payload_matches') LOOP
                 IF f.call LIKE 'SELECT%' THEN EXECUTE format('ALTER FUNCTION %s CALLED ON NULL INPUT', f.signature); END IF;
                 BEGIN
                     EXECUTE f.call;

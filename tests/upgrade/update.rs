@@ -164,6 +164,21 @@ fn users_of_a_type_with_new_columns_are_extended_or_named() {
 }
 
 #[test]
+fn a_view_of_a_changed_function_keeps_working_or_stops_the_update() {
+    let (cluster, database) = (shared_cluster(), database_of(shared_cluster(), "0.8.0"));
+    cluster.psql(
+        &database,
+        "CREATE VIEW late AS SELECT queue, late_keys FROM queen.depths_with_keys();
+         CREATE VIEW with_new_argument AS SELECT queen.drop_consumer_group('none')",
+    );
+    let error = error_of(&database, UPDATE);
+    for part in ["queen.depths_with_keys has changed", "only_warns", "view public.late depends", "create them again"] {
+        assert!(error.contains(part) && !error.contains("keys_0_8_0"), "{error}");
+    }
+    cluster.psql(&database, &format!("DROP VIEW late; {UPDATE}; TABLE with_new_argument"));
+}
+
+#[test]
 fn dead_letters_get_their_jobs_also_behind_columns_that_an_administrator_has_added() {
     let cluster = shared_cluster();
     let database = database_of(cluster, "0.1.0");
