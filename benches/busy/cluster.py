@@ -26,8 +26,6 @@ min_wal_size = 1GB
 max_wal_size = 8GB
 jit = off
 """
-# The other build of a comparison may be 0.8.0, which has the recommended defaults only after this call.
-USE_DEFAULTS = "SELECT queen.use_defaults('0.7')"
 
 
 async def relay(source: Path, target: Path) -> None:
@@ -126,7 +124,6 @@ def started(programs: Path, port: int = 21600) -> Iterator[Cluster]:
         cluster.sql(
             "template1",
             "CREATE EXTENSION queen",
-            USE_DEFAULTS,
             "CREATE SEQUENCE misses",
             "CREATE SEQUENCE turns",
             "CREATE TABLE sample (n int, payload jsonb)",

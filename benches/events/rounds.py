@@ -72,8 +72,7 @@ def measure(case: Case, build: Build, scale: float) -> dict[str, float]:
     """Return the rate, the latencies, and the microseconds of CPU time that all processes need for an event."""
     url = f"{build.url}/events"
     sql(build.url, "CREATE DATABASE events")
-    # The other build of a comparison may be 0.8.0, which has the recommended defaults only after this call.
-    sql(url, "CREATE EXTENSION queen", "SELECT queen.use_defaults('0.7')", TABLES, "CHECKPOINT")
+    sql(url, "CREATE EXTENSION queen", TABLES, "CHECKPOINT")
     events = max(1, round(case.events * scale))
     options = asdict(case) | {"events": events, "url": url, "library": str(build.package / "dist/index.js")}
     command = ["node", str(Path(__file__).with_name("load.ts")), json.dumps(options)]

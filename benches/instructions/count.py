@@ -59,8 +59,6 @@ class Cluster:
             shutil.chown(folder, "postgres")
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
         self.backend(["CREATE EXTENSION queen", *ROLES[role]])
-        # The other build of a comparison may be 0.8.0, which has the recommended defaults only after this call.
-        self.backend(["SELECT queen.use_defaults('0.7')"])
 
     def run(self, command: list[str], script: str = "") -> str:
         """Run a program, as user postgres if this is root, and return its output."""

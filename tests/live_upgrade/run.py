@@ -90,7 +90,6 @@ class Shop:
         return self.server.sql(self.name, "SELECT count(*) FROM queen.consumer_groups")[0][0] >= len(CONSUMERS)
 
     def start_clients(self) -> None:
-        # Without `use_defaults`, a group of 0.8.0 can start at the end.
         wait_until(f"{self.name} has all groups", self.has_all_groups)
         producer = SqlProducer(self.server.url(self.name, "app"))
         self.loops = {
