@@ -7,7 +7,7 @@ import java.util.concurrent.Semaphore;
 
 /** A publisher and an exactly-once subscriber on plain JDBC. */
 public class Billing {
-    static final String HANDLERS = "{\"handlers\": [{\"types\": [\"Paid\"]}], \"refuseGap\": true}";
+    static final String HANDLERS = "{\"handlers\": [{\"types\": [\"Paid\"]}]}";
 
     /** The id stays the same through retries and replays. The problem says why the event cannot be read, or is null. */
     record Event(String lease, String transactionId, String id, String type, String key, String problem, String payload) {}

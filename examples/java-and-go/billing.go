@@ -13,7 +13,7 @@ import (
 	_ "github.com/lib/pq"
 )
 
-const handlers = `{"handlers": [{"types": ["Paid"]}], "refuseGap": true}`
+const handlers = `{"handlers": [{"types": ["Paid"]}]}`
 
 // The id stays the same through retries and replays. The problem says why the event cannot be read.
 type event struct {

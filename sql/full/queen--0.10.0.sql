@@ -8105,7 +8105,7 @@ REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
 -- Arguments:
 --   queue  Queue name, or NULL. A queue that does not exist counts as one that HTTP creates now.
 -- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. It is the same in each
---         database. Only the libraries of 0.8.0 read the flags in worker. NULL if the queue has the defaults of Queen MQ.
+--         database. NULL if the queue has the defaults of Queen MQ.
 -- Errors: None.
 -- Example: SELECT queen.defaults() -> 'queue';
 -- Tables: queen.compatible_release, queen.queue (read).
@@ -8563,9 +8563,8 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
---                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
---                     The first subscriber of an existing group gets a note if the group stands elsewhere.
---                   - refuseGap (false): the call fails instead of giving one of these three notes. The libraries set it.
+--                     event, but is refused if it is a rebuild that lacks deleted events, or seems renamed.
+--                     With it, the first subscriber of an existing group is refused if the group stands elsewhere.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.
 -- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused group).
@@ -8614,8 +8613,8 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
 --                     from queen.configure wins.
 --                   - start: oldest or now, for a group that this call creates. now skips all stored jobs.
---                   - refuseGap (false): without start, the call fails if the group is new, and another group has run a stored
---                     job. The libraries set it. Otherwise a note counts those jobs.
+--                   - refuseGap (true): without start, the call fails if the group is new, and another group has run a stored
+--                     job. With false, which is for a program that may only enqueue, a note counts those jobs.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
 --         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.
@@ -8775,7 +8774,7 @@ REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
 -- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds", "partitionRateLimit", "partitionRatePeriodSeconds",
 --         "partitionConcurrency"}. mode is as in queen.declare_jobs. isDeclared says whether that call
 --         would change nothing. The others are the queue's options.
--- Errors: Those of declare_jobs; QN006 also if start is now, the group is new, and the queue has jobs.
+-- Errors: Those of declare_jobs, but a renamed group only with refuseGap true; QN006 also if start is now, the group is new, and the queue has jobs.
 -- Example: SELECT queen.job_setup('emails');
 -- Tables: queen.queue, queen.subscription, queen.first_wait, and for a new group the positions of the others (read).
 -- Locks: None.
@@ -10058,45 +10057,22 @@ COMMENT ON FUNCTION queen.tail_messages(text, text, text, int) IS
 Example: SELECT m.* FROM queen.tail_messages(''orders'') t, queen.messages_at(t.partition_ids, t.offsets) m;';
 REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
 
--- functions/sidecar/ack_batch_json.sql
-
--- ack_batch with JSON text as argument and result, for the sidecar.
---
--- Arguments:
---   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
---   consumer_group   The same as in queen.ack_batch.
--- Result: A JSON array with one object for each acknowledgment, as the Queen MQ API defines it. If a conflating group
---         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
---         number of skipped messages.
--- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
--- Example: SELECT queen.ack_batch_json('[]', 'billing');
--- Tables: The same as in queen.ack_batch.
--- Locks: The same as in queen.ack_batch.
--- Read-only: no
-CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
-
-COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
-'ack_batch with JSON text as argument and result, for the sidecar.
-Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
-
 -- functions/sidecar/ack_many_json.sql
 
 -- Applies the acknowledgments of several HTTP requests in one call, for the sidecar.
 --
--- So many clients share one commit. The requests are applied in order, each like a call of queen.ack_batch_json. A
--- failed message affects only messages of its own request. An SQL error undoes all requests, and the sidecar then sends
--- each one separately.
+-- So many clients share one commit. The requests are applied in order, each like a call of queen.ack_batch by the rules of
+-- the Queen MQ API. A failed message affects only messages of its own request. An SQL error undoes all requests, and the
+-- sidecar then sends each one separately.
 --
 -- Arguments:
---   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
---             queen.ack_batch_json. A consumerGroup that is missing, null or empty means __QUEUE_MODE__. Missing or
---             null acknowledgments are an empty list.
--- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
--- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
+--   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in queen.ack_batch, but an
+--             unknown status counts as failed. A consumerGroup that is missing, null or empty means __QUEUE_MODE__.
+--             Missing or null acknowledgments are an empty list.
+-- Result: A JSON array with one array for each request, in order. That has one object for each acknowledgment, as the Queen MQ
+--         API defines it. If a conflating group completes a message, the object also has conflated, the number of skipped messages.
+-- Errors: The same as in queen.ack_batch, except that an unknown status is not an error. The error text begins with the number
+--         of the request, counted from 0.
 -- Example: SELECT queen.ack_many_json('[{"consumerGroup": "billing", "acknowledgments": []}]');
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
@@ -15326,7 +15302,6 @@ GRANT EXECUTE ON FUNCTION queen.queue_status(text, text, text, text, text, int, 
 GRANT EXECUTE ON FUNCTION queen.record_counts(boolean) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.record_reveal(uuid, bigint) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.confirm(text, jsonb, uuid) TO queen_sidecar;

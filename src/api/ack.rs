@@ -1,6 +1,5 @@
 //! SQL functions that acknowledge messages.
 
-use crate::api::arguments;
 use crate::broker::settle::ack_batch::{self, Acknowledged};
 use crate::broker::settle::acks::Ack;
 use crate::broker::settle::lease;
@@ -15,7 +14,6 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::{AckResult, PAUSE_NEEDS_DELAY, Status};
 use queen_core::jobs::outcome::JobResult;
 use queen_core::names;
-use queen_core::options::Interface;
 use queen_core::request::{self, AckItem};
 use queen_core::types::{LeaseId, Micros, PartitionId};
 
@@ -196,7 +194,7 @@ pub fn ack_batch(call: &Call, args: AckBatchArguments<'_>) -> Result<Datum> {
         None => ack_batch::settle_batch_by_lease(&tables, tenant, &items)?,
         Some(group) => {
             names::check_group(group)?;
-            ack_batch::settle_batch(&tables, tenant, group, &items, Interface::Sql)?
+            ack_batch::settle_batch(&tables, tenant, group, &items)?
         }
     };
     let mut rows = call.rows();
@@ -222,20 +220,6 @@ fn as_json(results: &[Acknowledged]) -> serde_json::Value {
         item
     };
     results.iter().enumerate().map(item).collect()
-}
-
-arguments! {
-    pub struct AckBatchJsonArguments<'a> {
-        acknowledgments: &'a str,
-        consumer_group: Option<&'a str>,
-    }
-}
-
-pub fn ack_batch_json(call: &Call, args: AckBatchJsonArguments<'_>) -> Result<Datum> {
-    let items = request::parse_acks(args.acknowledgments)?;
-    let group = arguments::group(args.consumer_group)?;
-    let results = ack_batch::settle_batch(&Tables::default(), settings::tenant()?, group, &items, Interface::QueenMq)?;
-    Ok(call.value(Value::Text(&as_json(&results).to_string())))
 }
 
 arguments! {

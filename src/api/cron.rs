@@ -9,7 +9,7 @@ use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::{clock, report};
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -72,8 +72,6 @@ pub fn schedule(call: &Call, args: ScheduleArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let (push, times) = read_schedule(&tables, queue, name, cron, payload, partition, headers)?;
     times.check_is_clear()?;
-    // `runs` is checked last, because `--declare` of Python's library of 0.8.0 tries a schedule with 0 runs.
-    cron::next_time(&times, clock::now())?;
     arguments::at_least_one(runs, "runs", 1)?;
     let (status, next_run_at) = cron::declare(&tables, &push, name, &times, runs)?;
     advise(&times);

@@ -10,6 +10,7 @@ use crate::verdict::{Stop, catch};
 use queen_tests::Cluster;
 use queen_tests::clock::Clock;
 use queen_tests::session::{describe, sqlstate};
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -230,7 +231,7 @@ impl Play {
     fn send(&mut self, chosen: &[usize]) -> Result<Value, String> {
         let items = Value::from_iter(chosen.iter().map(|&n| self.deliveries[n].item()));
         self.try_call(match self.deliveries[chosen[0]].is_over_http {
-            true => format!("SELECT queen.ack_batch_json('{items}', 'g')::json"),
+            true => format!("SELECT {}", acknowledge(&items, "g")),
             false => as_json(&format!("SELECT * FROM queen.ack_batch('{items}', 'g')")),
         })
     }

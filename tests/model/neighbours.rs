@@ -265,7 +265,7 @@ impl Play {
         let call = match (random.below(16) * usize::from(self.db.read(&exists).is_true()), group) {
             (0, "worker") => {
                 let start = ["oldest", "now"][self.statements.len() % 2];
-                let settings = json!({"attempts": 1, "ordered": random.once_in(4), "start": start, "refuseGap": true});
+                let settings = json!({"attempts": 1, "ordered": random.once_in(4), "start": start});
                 format!("declare_jobs('q', 'worker', '{settings}')")
             }
             (0, "subscriber") => format!("declare_events('q', 'subscriber', '{settings}')"),

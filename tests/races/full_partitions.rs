@@ -33,8 +33,8 @@ async fn whatever_ends_a_lease_shows_its_partition_again() {
     for end in [
         ACK,
         "SELECT queen.ack(partition_id, transaction_id, lease_id => lease_id) FROM hidden",
-        "SELECT queen.ack_batch_json(json_build_array(json_build_object('partitionId', partition_id, 'transactionId', transaction_id))::text, NULL)
-           FROM hidden",
+        "SELECT queen.ack_many_json(json_build_array(json_build_object('acknowledgments', items))::text)
+           FROM hidden, json_build_array(json_build_object('partitionId', partition_id, 'transactionId', transaction_id)) items",
         "SELECT queen.nack(lease_id, transaction_id, delay => '1 hour') FROM hidden",
         "SELECT queen.release(lease_id) FROM hidden",
         "SELECT queen.cancel('q', message_id) FROM hidden",

@@ -9,7 +9,7 @@ const SETTLE: &[(&str, &str)] = &[
     ("ack", "SELECT queen.ack('{partition}', 'one', 'completed', 'g', '{lease}')"),
     (
         "ack without lease id",
-        r#"SELECT queen.ack_batch_json('[{"transactionId": "one", "partitionId": "{partition}"}]', 'g')"#,
+        r#"SELECT queen.ack_many_json('[{"consumerGroup": "g", "acknowledgments": [{"transactionId": "one", "partitionId": "{partition}"}]}]')"#,
     ),
     ("ack_lease", "SELECT queen.ack_lease('{lease}')"),
     (

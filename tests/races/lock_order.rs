@@ -3,6 +3,7 @@
 use crate::first_contact::{drain, sessions};
 use queen_tests::session::{Session, batch, describe, quote};
 use queen_tests::shared_cluster;
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::{Value, json};
 
 /// Calls that lock all cursors of a lease or of a group.
@@ -195,7 +196,7 @@ async fn calls_for_ordered_and_parallel_partitions(db: &Session) -> Vec<String> 
     vec![
         format!("SELECT queen.ack_leases('{{{}}}')", leases.join(",")),
         format!("SELECT queen.ack_batch('{of_group}', 'g')"),
-        format!("SELECT queen.ack_batch_json('{one_without_lease}', 'g')"),
+        format!("SELECT {}", acknowledge(one_without_lease, "g")),
         format!("SELECT queen.ack_many_json('{requests}')"),
         format!("SELECT queen.transaction('{}')", Value::from(acks)),
         "SELECT queen.seek('q', 'g', to_end => true)".to_owned(),

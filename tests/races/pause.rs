@@ -2,6 +2,7 @@
 
 use queen_tests::session::{Session, batch, quote};
 use queen_tests::shared_cluster;
+use queen_tests::sidecar_sql::acknowledge;
 use std::time::Duration;
 
 async fn sessions(n: usize, options: &str) -> Vec<Session> {
@@ -101,8 +102,9 @@ async fn sessions_that_file_dead_letters_and_use_each_others_partition_do_not_de
     s[0].run(&first).await;
     s[1].run("BEGIN").await;
     s[1].run(&second).await;
-    let other = "SELECT queen.ack_batch_json(json_build_array(json_build_object('partitionId', partition_id, 'transactionId', 'two'))::text, 'g')
-                   FROM queen.partitions WHERE partition = 'two'";
+    let other = "SELECT queen.ack_many_json(json_build_array(json_build_object('consumerGroup', 'g', 'acknowledgments', items))::text)
+                   FROM queen.partitions, json_build_array(json_build_object('partitionId', partition_id, 'transactionId', 'two')) items
+                  WHERE partition = 'two'";
     let (started, waits) = s[0].start_and_watch(&s[2], other).await;
     assert!(waits, "the ack waits for the cursor of the other partition");
     s[1].run("COMMIT").await;
@@ -217,7 +219,7 @@ async fn message_pushed_while_a_pause_ends_is_delivered_at_once() {
         s[0].run(&nack).await;
         let partition = s[0].one("SELECT partition_id FROM queen.partitions").await;
         let items = serde_json::json!([{"partitionId": partition, "transactionId": "b"}]);
-        let complete = format!("SELECT queen.ack_batch_json('{items}', 'g')");
+        let complete = format!("SELECT {}", acknowledge(items, "g"));
         let push = format!("SELECT queen.push_batch({})", batch("q", "one", &["c"]));
         let (first, second) = if completion_first { (&complete, &push) } else { (&push, &complete) };
         s[0].run("BEGIN").await;

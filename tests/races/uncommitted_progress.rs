@@ -2,6 +2,7 @@
 
 use crate::one_queue::*;
 use queen_tests::session::{Session, describe};
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::json;
 
 /// A change that makes the group pass the messages `a`, `b` and `c` if it commits.
@@ -167,9 +168,7 @@ async fn an_ack_without_lease_is_refused_if_the_pop_is_open_or_rolled_back() {
     assert_eq!(drain(&session).await, "b");
     let ack = |id: &str| {
         let items = json!([{"partitionId": a.partition_id, "transactionId": id}]);
-        format!(
-            "SELECT * FROM json_to_recordset(queen.ack_batch_json('{items}', 'g')::json) a (success bool, noop bool)"
-        )
+        format!("SELECT * FROM json_to_recordset({}) a (success bool, noop bool)", acknowledge(items, "g"))
     };
     for end in ["SELECT", "ROLLBACK"] {
         open.run(end).await;

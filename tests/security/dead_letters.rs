@@ -24,8 +24,8 @@ async fn a_consumer_without_the_lease_cannot_file_dead_letters_of_another_group(
             );
             assert_eq!(rows(&forger, &forged).await, "f|f", "{status}, expired: {expired}");
             let without_lease = format!(
-                r#"SELECT a #> '{{0,success}}', a #> '{{0,dlq}}' FROM CAST(queen.ack_batch_json(
-                       '[{{"partitionId": "{partition}", "transactionId": "m5", "status": "{status}"}}]', 'billing') AS json) a"#
+                r#"SELECT a #> '{{0,0,success}}', a #> '{{0,0,dlq}}' FROM CAST(queen.ack_many_json('[{{"consumerGroup": "billing",
+                       "acknowledgments": [{{"partitionId": "{partition}", "transactionId": "m5", "status": "{status}"}}]}}]') AS json) a"#
             );
             assert_eq!(rows(&admin, &without_lease).await, "false|false", "{status}, expired: {expired}");
         }

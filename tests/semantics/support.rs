@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 pub use queen_core::defaults::Preset;
 use queen_tests::session::WAIT_TIMEOUT;
 pub use queen_tests::session::quote;
+use queen_tests::sidecar_sql::acknowledge;
 use queen_tests::{Client, Engine, SUPERUSER, shared_cluster};
 use serde_json::{Value, json};
 use tokio_postgres::SimpleQueryMessage;
@@ -248,20 +249,19 @@ impl Db {
         .await
     }
 
-    /// As [`Self::ack_all`], with `ack_batch_json`.
+    /// As [`Self::ack_all`], with `ack_many_json`.
     pub async fn ack_all_as_queen_mq(&self, batch: &Batch, items: &[(&str, &str)]) -> String {
         self.verdicts_as_queen_mq(&ack_items(batch, items), &batch.group).await
     }
 
-    /// Calls `ack_batch_json` with these items. Returns one verdict per line.
+    /// Calls `ack_many_json` with these items. Returns one verdict per line.
     pub async fn verdicts_as_queen_mq(&self, items: &str, group: &str) -> String {
         self.rows(&format!(
-            r#"SELECT {} FROM json_to_recordset(queen.ack_batch_json({}, {})::json)
+            r#"SELECT {} FROM json_to_recordset({})
                    a (success bool, error text, "leaseReleased" bool, dlq bool, dropped bool, noop bool),
                    LATERAL (SELECT a."leaseReleased" AS lease_released) renamed"#,
             verdict_columns("a"),
-            quote(items),
-            quote(group)
+            acknowledge(items, group)
         ))
         .await
     }

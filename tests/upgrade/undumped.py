@@ -14,6 +14,10 @@ LEFT_OUT += ["changed_partition", "partition_summary", "queue_summary", "retry_s
 LEFT_OUT += ["kept_answer", "stored_preview"]
 
 
+def http_request(acknowledgment):
+    return json.dumps([{"consumerGroup": "g", "acknowledgments": [acknowledgment]}])
+
+
 def keep(db, worker, *, is_start):
     """Declares a schedule and a rate as a worker of the program's version `worker` does. Returns both answers."""
     n = {"old": 1, "new": 2}[worker]
@@ -49,7 +53,7 @@ def fill_undumped(db, facts):
             db.push("passed", "p", name, 1)
         leased = db.pop("passed", "g", 2)[0]
         passed = {"partitionId": str(leased["partition_id"]), "leaseId": str(leased["lease_id"])}
-        db.rows("SELECT queen.ack_batch_json(%s, 'g')", json.dumps([{**passed, "transactionId": "second"}]))
+        db.rows("SELECT queen.ack_many_json(%s)", http_request({**passed, "transactionId": "second"}))
 
         db.configure("watched", groupIdleSeconds=2_000_000_000)
         db.pop("watched", "g")
@@ -112,8 +116,8 @@ def check_undumped(db, facts):
         expect([], db.pop("limited", "g"))
 
         if "passed" in facts:
-            late_failure = json.dumps([{**facts["passed"], "transactionId": "first", "status": "failed"}])
-            expect(True, db.one("SELECT queen.ack_batch_json(%s, 'g')::json #> '{0,dlq}'", late_failure))
+            late_failure = http_request({**facts["passed"], "transactionId": "first", "status": "failed"})
+            expect(True, db.one("SELECT queen.ack_many_json(%s)::json #> '{0,0,dlq}'", late_failure))
 
         has_handler = "SELECT queen.has_handler('claimed', 'g', %s, 'old')"
         expect([True, False], [db.one(has_handler, job) for job in ("job of new", "other")])

@@ -110,7 +110,7 @@ def test_a_job_is_cancelled_for_a_group(database: psycopg.Connection, queue: str
         ({"unique_per_job": "u", "transaction_id": "t"}, "only with `after` or `at`"),
         ({"unique_per_job": "u", "unique_until": "done"}, '"settled" or "started"'),
         ({"unique_until": "started"}, "needs `unique_per_job`"),
-        ({"unique": "u"}, "no option `unique`; use `unique_per_job`"),
+        ({"unique": "u"}, "unknown option `unique`; there are .*unique_per_job"),
         ({"deadline": datetime(2030, 1, 1)}, "with a time zone"),
     ],
 )

@@ -23,7 +23,7 @@ from pydantic import BaseModel, Field
 from conftest import URL, drain, value
 from queen_jobs import Subscriber, Worker, job, opentelemetry, publish
 from queen_jobs._broker.replays import Original
-from queen_jobs.testing import CapturedEvent, capture, convert_all_annotations, deliver
+from queen_jobs.testing import CapturedEvent, capture, deliver
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -149,14 +149,13 @@ async def test_generic_and_partly_readable_dataclasses_are_converted(database: p
     await check_conversion((Envelope[date], Dated, PartlyReadable), database)
 
 
-@pytest.mark.parametrize("block", [nullcontext, convert_all_annotations])
-def test_captured_jobs_and_results_are_converted_like_the_arguments_in_a_worker(block: Any) -> None:
+def test_captured_jobs_and_results_are_converted_like_the_arguments_in_a_worker() -> None:
     @job("q", convert=True, keep_result=True)
     def task(event: Dated) -> Envelope[date]:
         assert event.day == date.min
         return Envelope(event.day)
 
-    with capture() as jobs, block():
+    with capture() as jobs:
         job_id = task.enqueue(jobs.connection, Dated(date.min))
         assert jobs.run() == 1
         assert task.result(jobs.connection, job_id).value == Envelope(date.min)

@@ -96,7 +96,7 @@ export class Schedule {
   ) {}
 }
 
-type ManyOptions<Input> = Omit<EnqueueOptions, "key" | "unique" | "uniquePerJob" | "uniqueUntil" | "transactionId"> & {
+type ManyOptions<Input> = Omit<EnqueueOptions, "key" | "uniquePerJob" | "uniqueUntil" | "transactionId"> & {
   key?: Key | ((payload: Input, index: number) => Key) | undefined;
 };
 

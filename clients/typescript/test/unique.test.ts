@@ -25,9 +25,9 @@ for (const [where, within] of Object.entries(PLACES)) {
 
   test(`${where}, the option unique is refused with the name of the right one`, async () => {
     const task = job({ queue: newQueue(), name: "task" });
-    const refusal = { name: "TypeError", message: /no option `unique`; use `uniquePerJob`/ };
+    const refusal = { name: "TypeError", message: /no option `unique`; there are .*uniquePerJob/ };
     await within(async () => {
-      // @ts-expect-error: the type names `uniquePerJob`, too.
+      // @ts-expect-error: the compiler refuses it, too.
       await assert.rejects(task.enqueue(pool, undefined, { unique: "42" }), refusal);
       await assert.rejects(task.enqueueMany(pool, [undefined], { unique: "42" } as never), refusal);
     });

@@ -79,9 +79,6 @@ pub fn check_version(version: &str) -> Result<(), Error> {
 }
 
 /// Returns the answer of `queen.defaults`.
-///
-/// The libraries of 0.8.0 take their settings from `worker`, and turn a protection off if its flag is missing. With
-/// `logKeys`, they would log personal data.
 pub fn to_json() -> Value {
     let options = json!(Preset::Recommended.options("", &QueueOptions::default()));
     let listed = [
@@ -100,10 +97,6 @@ pub fn to_json() -> Value {
         "queue": listed.into_iter().map(|name| (name, options[name].clone())).collect::<Value>(),
         "worker": {
             "attempts": 13, "maxPause": 3600, "timeout": 3600, "grace": 25, "unknownJobsWait": UNKNOWN_JOBS_WAIT_SECONDS,
-            "linkDelayedJobs": true, "undoneCompletionFails": true, "lostLeasesFailProbe": true, "bigIntegersAsStrings": true,
-            "convertAllAnnotations": true, "gatherEvents": true, "stuckSlotsWarn": true, "retriesInherit": true,
-            "timeoutsHoldKeys": true, "onceLeavesConnection": true, "stallsFailProbe": true, "rebuildsRefuseGaps": true,
-            "forksDropConnections": true, "secondCommitIsFatal": true, "logKeys": false,
         },
     })
 }

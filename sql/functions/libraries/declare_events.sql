@@ -30,9 +30,8 @@
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
---                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
---                     The first subscriber of an existing group gets a note if the group stands elsewhere.
---                   - refuseGap (false): the call fails instead of giving one of these three notes. The libraries set it.
+--                     event, but is refused if it is a rebuild that lacks deleted events, or seems renamed.
+--                     With it, the first subscriber of an existing group is refused if the group stands elsewhere.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.
 -- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused group).

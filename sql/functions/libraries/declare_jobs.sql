@@ -23,8 +23,8 @@
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
 --                     from queen.configure wins.
 --                   - start: oldest or now, for a group that this call creates. now skips all stored jobs.
---                   - refuseGap (false): without start, the call fails if the group is new, and another group has run a stored
---                     job. The libraries set it. Otherwise a note counts those jobs.
+--                   - refuseGap (true): without start, the call fails if the group is new, and another group has run a stored
+--                     job. With false, which is for a program that may only enqueue, a note counts those jobs.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
 --         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.

@@ -7,7 +7,7 @@
 -- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds", "partitionRateLimit", "partitionRatePeriodSeconds",
 --         "partitionConcurrency"}. mode is as in queen.declare_jobs. isDeclared says whether that call
 --         would change nothing. The others are the queue's options.
--- Errors: Those of declare_jobs; QN006 also if start is now, the group is new, and the queue has jobs.
+-- Errors: Those of declare_jobs, but a renamed group only with refuseGap true; QN006 also if start is now, the group is new, and the queue has jobs.
 -- Example: SELECT queen.job_setup('emails');
 -- Tables: queen.queue, queen.subscription, queen.first_wait, and for a new group the positions of the others (read).
 -- Locks: None.

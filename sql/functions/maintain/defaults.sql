@@ -3,7 +3,7 @@
 -- Arguments:
 --   queue  Queue name, or NULL. A queue that does not exist counts as one that HTTP creates now.
 -- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. It is the same in each
---         database. Only the libraries of 0.8.0 read the flags in worker. NULL if the queue has the defaults of Queen MQ.
+--         database. NULL if the queue has the defaults of Queen MQ.
 -- Errors: None.
 -- Example: SELECT queen.defaults() -> 'queue';
 -- Tables: queen.compatible_release, queen.queue (read).

@@ -1,6 +1,6 @@
 //! Gives a group what its living subscribers claim. [`queen_core::events`] has the rules.
 
-use crate::broker::groups::gaps::new_group::{self, Line};
+use crate::broker::groups::gaps::new_group;
 use crate::broker::groups::{blocking, options, rebuild, subscribe};
 use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
@@ -168,12 +168,13 @@ impl<'a> Caller<'a> {
         let before = self.find()?;
         let is_new = before.is_none();
         // A pop has no session here, and nobody would read its answer. A rebuild can still be refused.
-        let is_heard = session.is_some() || (subscriber.refuse_gap && subscriber.rebuild_of.is_some());
+        let is_heard = session.is_some() || subscriber.rebuild_of.is_some();
         let stored_queue = queue::find(self.tables, self.tenant, self.queue)?;
         let history = match (stored_queue.as_ref().filter(|_| is_heard), before) {
             (Some(queue), None) => new_group::of_subscriber(self.tables, queue, self.group, subscriber)?,
             (Some(queue), Some(group)) if group.types.is_empty() => {
-                new_group::of_prepared(self.tables, queue, self.group, subscriber)?
+                new_group::of_prepared(self.tables, queue, self.group, subscriber)?;
+                None
             }
             _ => None,
         };
@@ -205,12 +206,8 @@ impl<'a> Caller<'a> {
         });
         let mut answer = subscriber.declare(&mut own, &group.queue.options, &group.queue.setup, &agreement);
         answer.notes.extend(rebuild_note.into_iter().chain(blocking_note));
-        match history {
-            Some(Line::Info(line)) => answer.changes = Some(line),
-            Some(Line::Warning(line)) => answer.notes.push(line),
-            None => {}
-        }
         if is_new {
+            answer.changes = history;
             self.store(&mut group, &own, types);
         } else {
             answer.changes = self.change(&mut group, own, types);

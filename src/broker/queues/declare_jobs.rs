@@ -149,7 +149,7 @@ fn set_up(
     }
     // Retention waits only for groups that exist, and this one's worker may start long after the others. By then, they
     // have finished jobs, for which a new group would be refused.
-    if after.options.completed_retention_seconds > 0 || settings.refuse_gap {
+    if after.options.completed_retention_seconds > 0 || settings.refuse_gap != Some(false) {
         subscribe::for_worker(tables, &queue, group);
     }
     Ok(answer)

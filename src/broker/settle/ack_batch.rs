@@ -166,15 +166,9 @@ fn parse_uuid<Of>(text: &str) -> Option<Id<Of>> {
     queen_core::input::id::read(text).ok().map(Id::from)
 }
 
-/// Applies acknowledgments for one consumer group.
-pub fn settle_batch(
-    tables: &Tables,
-    tenant: TenantId,
-    group: &str,
-    items: &[AckItem],
-    interface: Interface,
-) -> Result<Vec<Acknowledged>> {
-    Ok(settle_all(tables, tenant, &[(group, items)], interface, |_, e| e)?.pop().unwrap_or_default())
+/// Applies the acknowledgments of a call in SQL for one consumer group.
+pub fn settle_batch(tables: &Tables, tenant: TenantId, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
+    Ok(settle_all(tables, tenant, &[(group, items)], Interface::Sql, |_, e| e)?.pop().unwrap_or_default())
 }
 
 /// Applies acknowledgments of a call in SQL that names no consumer group. Uses the group that holds the first valid lease
@@ -186,7 +180,7 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: TenantId, items: &[AckItem
     });
     // If all acknowledgments name leases that have ended, the group only decides which of them are repeats.
     let group = group.or_else(|| acks::former_holder(tables, parse_uuid(items.first()?.lease_id.as_deref()?)?));
-    let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items, Interface::Sql)?;
+    let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;
     results.iter_mut().for_each(|acknowledged| acknowledged.result = lease::blame_lease(acknowledged.result));
     Ok(results)
 }

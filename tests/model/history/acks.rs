@@ -12,6 +12,7 @@ use crate::reference::outcomes::Outcome;
 use crate::reference::position::Progress;
 use crate::reference::{Place, State};
 use crate::time::{Answer, MILLISECOND, SECOND};
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -489,8 +490,9 @@ pub(super) fn batch_query(items: &Value, place: &Place, has_lease_id: bool) -> S
     }
     format!(
         r#"SELECT success, error, "leaseReleased" AS lease_released, dlq, dropped IS TRUE AS dropped, noop
-             FROM json_to_recordset(queen.ack_batch_json('{items}', '{group}')::json)
-                  a (success bool, error text, "leaseReleased" bool, dlq bool, dropped bool, noop bool)"#
+             FROM json_to_recordset({})
+                  a (success bool, error text, "leaseReleased" bool, dlq bool, dropped bool, noop bool)"#,
+        acknowledge(items, group)
     )
 }
 

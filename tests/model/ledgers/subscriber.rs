@@ -4,6 +4,7 @@ use super::account::Account;
 use super::{Group, KEYS, NO_KEY, Play, REBUILD, event_of};
 use crate::connection::Json;
 use crate::reference::Name;
+use queen_tests::session::describe;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,10 +36,19 @@ impl Play {
             settings["rebuildOf"] = source.into();
             settings["blockOnDeadLetter"] = true.into();
         }
-        let notes = self.call(&format!("declare_events('q', '{name}', '{settings}') -> 'notes'")).to_string();
+        let declaration = |settings: &Value| format!("declare_events('q', '{name}', '{settings}')");
+        let first_try = format!("SELECT queen.{}", declaration(&settings));
+        let refusal = self.db.call(&first_try, || ()).err().map(|error| describe(&error));
+        self.statements.push(first_try);
+        let is_incomplete = refusal.as_ref().is_some_and(|text| text.contains("cannot be a complete rebuild"));
+        ensure!(is_incomplete || refusal.is_none(), "the call fails: {refusal:?}");
         let has_gap = |account: &Account| account.places.is_empty() && account.next > 0;
         let lacks_events = source.is_some_and(|of| self.groups[of].accounts.values().any(has_gap));
-        ensure!(!lacks_events || notes.contains("cannot be a complete rebuild"), "lost: {name} is told only {notes}");
+        ensure!(!lacks_events || is_incomplete, "lost: {name} is not refused");
+        if is_incomplete {
+            settings["start"] = "oldest".into();
+            self.call(&declaration(&settings));
+        }
         self.call(&format!(r#"configure_group('q', '{name}', '{{"maxDeliveries": 0, "deadlines": true}}')"#));
         let account = |key: Name| source.map_or_else(Account::default, |of| self.groups[of].accounts[key].rebuild());
         let accounts = KEYS.map(|key| (key, account(key))).into();

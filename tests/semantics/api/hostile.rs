@@ -105,7 +105,8 @@ async fn every_function_refuses_invalid_names_and_shortens_them_in_its_error() {
             format!("queen.dlq_purge({bad})"),
             format!("queen.ack('0190aaaa-0000-7000-8000-00000000000f', 'a', 'ok', {bad})"),
             format!("queen.ack_batch('[]', {bad})"),
-            format!("queen.ack_batch_json('[]', {bad})"),
+            // An empty name means the default group.
+            format!("queen.ack_many_json(json_build_array(json_build_object('consumerGroup', {bad} || ' '))::text)"),
             format!("queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f', {bad})"),
             format!("queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f', 'q', {bad})"),
         ] {
@@ -189,7 +190,8 @@ async fn a_nul_in_a_transaction_id_is_removed_in_the_result() {
         assert!(response.ends_with(&UNRESOLVABLE[4..]), "{response:?}");
         // PostgreSQL can store and compare the returned text.
         db.run(&format!("CREATE TEMP TABLE kept AS SELECT * FROM queen.ack_batch({}); SELECT upper(transaction_id) FROM kept; DROP TABLE kept", quote(&item))).await;
-        let json = db.rows(&format!("SELECT queen.ack_batch_json({}, '__QUEUE_MODE__')", quote(&item))).await;
+        let request = format!(r#"[{{"acknowledgments": {item}}}]"#);
+        let json = db.rows(&format!("SELECT queen.ack_many_json({})", quote(&request))).await;
         assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{json}");
         let bundle = item.replace("[{", r#"[{"type":"ack","#);
         let response = db.rows(&format!("SELECT t ->> 'success' FROM queen.transaction({}) t", quote(&bundle))).await;

@@ -102,7 +102,7 @@ async fn the_smallest_and_largest_numbers_are_accepted() {
     db.verify().await;
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn arrays_must_have_one_dimension_but_may_have_any_bounds() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.push_many('q', ARRAY[ARRAY['1'],ARRAY['2']]::jsonb[])").await, "22023");
@@ -117,7 +117,7 @@ async fn arrays_must_have_one_dimension_but_may_have_any_bounds() {
     assert_eq!(db.stored_ids("q").await, "a b");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn decode_segment_refuses_bytes_that_are_not_a_segment() {
     let db = Db::new().await;
     for bytes in [

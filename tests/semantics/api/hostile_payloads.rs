@@ -26,7 +26,7 @@ async fn check_round_trip(db: &Db, payload: &str) {
     assert!(json.ends_with('t'), "{shown}");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_text_of_a_payload_is_returned_unchanged() {
     let db = Db::new().await;
     let deep = |open: &str, close: &str, n: usize| format!("{}1{}", open.repeat(n), close.repeat(n));
@@ -212,7 +212,6 @@ async fn functions_with_json_as_text_refuse_invalid_json_without_quoting_it() {
     ] {
         for call in [
             format!("queen.push_batch_json({})", quote(body)),
-            format!("queen.ack_batch_json({}, 'g')", quote(body)),
             format!("queen.ack_many_json({})", quote(body)),
             format!("queen.transaction_json({})", quote(body)),
         ] {

@@ -83,7 +83,6 @@ async fn long_lists_and_texts_are_refused_before_they_are_parsed() {
     let (too_many, too_long) = ("has more than 1000000 elements", "must have at most 1000 characters");
     for (call, message) in [
         (format!("ack_batch({}::json)", list("{}")), too_many),
-        (format!("ack_batch_json({}, 'g')", list("{}")), too_many),
         (format!("ack_many_json({})", list("{}")), too_many),
         (format!("push_items({})", list(r#"{"queue":"q","payload":1}"#)), too_many),
         (format!("transaction({}::json)", list("0")), too_many),

@@ -197,17 +197,17 @@ async fn requests_are_settled_in_order() {
     assert_eq!(db.cursor("q", "g").await, "-1|1|f");
 }
 
-// The sidecar returns these results to clients that sent one batch each.
+// The sidecar combines the requests of several clients.
 #[queen_tests::on_both_engines]
-async fn ack_many_json_returns_the_same_results_as_ack_batch_json() {
+async fn ack_many_json_answers_requests_together_as_it_does_singly() {
     let malformed = json!([{"transactionId": "a"}, {"transactionId": "a", "partitionId": "x"}, {},
                          {"transactionId": "a", "partitionId": "0190aaaa-0000-7000-8000-00000000000f", "leaseId": "x"}]);
-    let results = async |many: bool| {
+    let results = async |requests_per_call: usize| {
         let db = Db::new().await;
         db.configure("q", r#"{"retryLimit": 0, "deadLetterQueue": false, "dlqAfterMaxRetries": false}"#).await;
         db.push("q", "a b c d").await;
         let batch = db.pop("'q', 'g', 3, subscription_mode => 'all'").await;
-        let mut responses = Vec::new();
+        let mut requests = Vec::new();
         for items in [
             malformed.clone(),
             serde_json::from_str(&ack_items(&batch, &[("a", "completed"), ("d", "completed"), ("b", "retry")]))
@@ -215,33 +215,17 @@ async fn ack_many_json_returns_the_same_results_as_ack_batch_json() {
             serde_json::from_str(&ack_items(&batch, &[("a", "completed")])).unwrap(),
             json!([{"transactionId": "a", "partitionId": batch.partition_id}, {"transactionId": "b", "partitionId": batch.partition_id, "status": "dlq"}]),
         ] {
-            for group in ["g", "never seen"] {
-                responses.push(match many {
-                    true => {
-                        ack_many(&db, &json!([{"consumerGroup": group, "acknowledgments": items}])).await[0].clone()
-                    }
-                    false => {
-                        call_json(&db, &format!("ack_batch_json({}, {})", quote(&items.to_string()), quote(group)))
-                            .await
-                    }
-                });
-            }
+            requests.extend(["g", "never seen"].map(|group| json!({"consumerGroup": group, "acknowledgments": items})));
+        }
+        let mut responses = Vec::new();
+        for call in requests.chunks(requests_per_call) {
+            responses.extend(ack_many(&db, &Value::from(call)).await.as_array().unwrap().clone());
         }
         let again = db.pop("'q', 'g'").await;
-        let items = ack_items(&again, &[("b", "failed")]);
-        responses.push(match many {
-            true => ack_many(
-                &db,
-                &json!([{"consumerGroup": "g", "acknowledgments": serde_json::from_str::<Value>(&items).unwrap()}]),
-            )
-            .await[0]
-                .clone(),
-            false => call_json(&db, &format!("ack_batch_json({}, 'g')", quote(&items))).await,
-        });
-        assert_eq!(responses.last().unwrap()[0]["dropped"], true);
+        assert_eq!(ack_many(&db, &json!([ack_request(&again, &[("b", "failed")])])).await[0][0]["dropped"], true);
         responses
     };
-    assert_eq!(results(true).await, results(false).await);
+    assert_eq!(results(8).await, results(1).await);
 }
 
 #[queen_tests::on_both_engines]

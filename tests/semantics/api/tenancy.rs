@@ -1,6 +1,7 @@
 //! A tenant cannot see or change data of another tenant. Functions treat such data as if it did not exist.
 
 use crate::support::{Batch, Db, quote};
+use queen_tests::sidecar_sql::acknowledge;
 
 const OTHER: &str = "00000000-0000-0000-0000-0000000000aa";
 const UNKNOWN_ID: &str = "0190aaaa-0000-7000-8000-00000000000f";
@@ -117,12 +118,7 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
     let (partition, lease) = (batch.partition_id.as_str(), batch.lease.as_str());
     for status in ["completed", "failed", "retry", "dlq"] {
         let unleased = |p: &str| format!(r#"[{{"transactionId":"b","partitionId":"{p}","status":"{status}"}}]"#);
-        check_treated_as_unknown(
-            &theirs,
-            |p| format!("SELECT queen.ack_batch_json('{}', NULL)", unleased(p)),
-            partition,
-        )
-        .await;
+        check_treated_as_unknown(&theirs, |p| format!("SELECT {}", acknowledge(unleased(p), "")), partition).await;
         check_treated_as_unknown(
             &theirs,
             |p| format!("SELECT queen.ack('{p}', 'b', '{status}', lease_id => '{lease}')"),

@@ -3,6 +3,7 @@
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, UNRESOLVABLE, ack_items, messages};
 use queen_core::input::subscription_mode::UNCHOSEN;
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::{Value, json};
 
 async fn push_json(db: &Db, items: Value) -> Value {
@@ -219,7 +220,7 @@ async fn an_unknown_status_is_a_failure() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     let items = ack_items(&batch, &[("m3", "complete")]);
-    let response = db.rows(&format!("SELECT queen.ack_batch_json('{items}', '__QUEUE_MODE__')")).await;
+    let response = db.rows(&format!("SELECT {}", acknowledge(items, "__QUEUE_MODE__"))).await;
     assert!(response.contains(r#""success":true"#) && response.contains(r#""leaseReleased":true"#), "{response}");
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "-1|1|f");
 }

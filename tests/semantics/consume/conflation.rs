@@ -2,6 +2,7 @@
 
 use crate::support::{Batch, Db, UNRESOLVABLE, ack_items, messages, quote};
 use queen_tests::by_engine;
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::{Value, json};
 
 const POP: &str = "'q', 'g', conflation => true, subscription_mode => 'all'";
@@ -20,7 +21,7 @@ async fn conflation_flags(db: &Db, call: &str) -> String {
 
 /// Acknowledges messages of a batch and returns the results as JSON.
 async fn ack_json(db: &Db, batch: &Batch, items: &[(&str, &str)]) -> Vec<Value> {
-    let call = format!("SELECT queen.ack_batch_json({}, {})", quote(&ack_items(batch, items)), quote(&batch.group));
+    let call = format!("SELECT {}", acknowledge(ack_items(batch, items), &batch.group));
     serde_json::from_str(&db.rows(&call).await).unwrap()
 }
 

@@ -93,7 +93,6 @@ async fn only_an_explicit_false_lets_the_last_job_follow_a_failure() {
         ("keep_members => true", true, true),
         ("stop_on_failure => true", true, true),
         ("stop_on_failure => false", false, false),
-        // The libraries of 0.8.0 send this for `keep_members`.
         ("true, false", false, true),
     ] {
         let db = Db::new().await;

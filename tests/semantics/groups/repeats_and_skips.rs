@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 const DROP: &str = "SELECT queen.drop_consumer_group('g')";
 const GROUPS: &str = "SELECT string_agg(name, ' ' ORDER BY name) FROM queen.subscription";
 
-/// Returns the call with which a library starts a worker.
+/// Returns the call with which a worker starts.
 fn worker(function: &str, group: &str, start: Option<&str>) -> String {
-    format!("SELECT queen.{function}('q', '{group}', '{}')", json!({"refuseGap": true, "start": start}))
+    format!("SELECT queen.{function}('q', '{group}', '{}')", json!({"start": start}))
 }
 
 async fn start_worker(db: &Db, group: &str, start: Option<&str>) {
@@ -33,8 +33,10 @@ async fn with_finished_jobs(group: &str) -> Db {
 async fn a_workers_new_group_is_refused_if_it_would_repeat_finished_jobs() {
     for (old, new) in [("__QUEUE_MODE__", "mailer"), ("mailer", "__QUEUE_MODE__")] {
         let db = with_finished_jobs(old).await;
-        for function in ["declare_jobs", "job_setup"] {
-            let (state, text) = db.error(&worker(function, new, None)).await;
+        db.run(&worker("job_setup", new, None)).await;
+        let as_a_library = format!(r#"SELECT queen.job_setup('q', '{new}', '{{"refuseGap": true}}')"#);
+        for call in [worker("declare_jobs", new, None), as_a_library] {
+            let (state, text) = db.error(&call).await;
             assert!(state == "QN006" && text.contains("is done with 2") && text.contains("option start"), "{text}");
         }
         assert_eq!(db.rows(GROUPS).await, old);
@@ -106,14 +108,14 @@ async fn running_workers_lose_no_job_after_a_drop_of_their_queue() {
     db.run("SELECT queen.drop_queue('q')").await;
     db.push("q", "d").await;
     for (group, start) in [("g", None), ("second", None), ("third", Some("now"))] {
-        let settings = json!({"refuseGap": true, "start": start});
+        let settings = json!({"start": start});
         let pop = format!("queen.pop_jobs('q', '{group}', settings => '{settings}')");
         assert_eq!(db.rows(&format!("SELECT transaction_id, queen.ack_lease(lease_id) FROM {pop}")).await, "d|1");
     }
 }
 
 fn subscriber(group: &str, types: &[&str], start: Option<&str>) -> String {
-    let settings = json!({"handlers": [{"types": types}], "refuseGap": true, "start": start});
+    let settings = json!({"handlers": [{"types": types}], "start": start});
     format!("SELECT queen.declare_events('q', '{group}', '{settings}')")
 }
 

@@ -16,7 +16,7 @@ $$;
 
 CREATE PROCEDURE subscribe(service text, has_faults boolean) LANGUAGE plpgsql AS $$
 DECLARE
-    settings constant text := '{"handlers": [{"types": ["SignedUp"]}]}';
+    settings constant text := '{"handlers": [{"types": ["SignedUp"]}], "start": "oldest"}';
     e record;
     ids uuid[];
 BEGIN

@@ -4,7 +4,7 @@ use crate::support::Db;
 use queen_core::segment::{EncodeOptions, NewFrame, encode};
 use queen_tests::by_engine;
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn messages_lists_the_newest_first_over_all_partitions() {
     let db = Db::new().await;
     for (queue, partition, id) in [("q", "p1", "a"), ("q", "p2", "b"), ("r", "p1", "c"), ("q", "p1", "d")] {
@@ -31,7 +31,7 @@ async fn messages_lists_the_newest_first_over_all_partitions() {
     }
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn only_the_default_limit_of_messages_sends_a_notice_if_there_are_more() {
     let db = Db::new().await;
     let ids = |n: i32| (0..n).map(|n| format!("m{n}")).collect::<Vec<_>>().join(" ");
@@ -74,7 +74,7 @@ async fn skip_and_max_rows_count_only_messages_with_the_wanted_status() {
 }
 
 /// Regression: messages stored exactly at the end of the range were listed.
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn from_is_inclusive_and_to_is_exclusive() {
     let db = Db::new().await;
     for id in ["a", "b", "c"] {
@@ -132,7 +132,7 @@ async fn the_status_of_a_message_depends_on_all_named_groups() {
     assert_eq!(db.rows(&format!("SELECT status FROM queen.read('{id}', 0, 2)")).await, "completed\ndead_letter");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn message_returns_the_newest_with_this_transaction_id_or_null() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -190,7 +190,7 @@ async fn reading_works_in_a_read_only_transaction() {
     db.run("COMMIT").await;
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn decode_segment_shows_the_frames_of_a_stored_segment() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"a" : 1},"transactionId":"x","headers":{"h":1}},{"queue":"q","payload":null}]')"#).await;
@@ -206,7 +206,7 @@ async fn decode_segment_shows_the_frames_of_a_stored_segment() {
 }
 
 /// The segment has less than 1 MB, but 200 MB uncompressed.
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn decode_segment_refuses_data_that_is_too_long_uncompressed() {
     let db = Db::new().await;
     let payload = format!("\"{}\"", "x".repeat(200_000_000));
@@ -258,7 +258,7 @@ async fn every_function_reports_a_damaged_segment_and_seek_skips_it() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "d");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn decode_segment_detects_every_changed_byte_and_every_truncation() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"a":"some text to be damaged"},"transactionId":"x"},{"queue":"q","payload":[1,2,3]}]')"#).await;

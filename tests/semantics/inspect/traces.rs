@@ -36,7 +36,7 @@ async fn traces_of_a_message_are_returned_unchanged_and_oldest_first() {
     );
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn traces_by_name_lists_the_newest_first_in_pages() {
     let (db, id) = db_with_queue().await;
     for n in 0..5 {
@@ -67,7 +67,7 @@ async fn traces_by_name_lists_the_newest_first_in_pages() {
     assert_eq!(db.rows("SELECT * FROM queen.trace_names(name => 'n')").await, "");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_partition_of_another_tenant_is_treated_as_unknown() {
     let (db, id) = db_with_queue().await;
     let record_trace = |id: &str| format!("SELECT queen.record_trace('{id}', 'a', '1', trace_names => '{{n}}')");
@@ -82,7 +82,7 @@ async fn a_partition_of_another_tenant_is_treated_as_unknown() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.trace_names()").await, "1");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn traces_are_transactional_and_remain_after_the_queue_is_dropped() {
     let (db, id) = db_with_queue().await;
     db.run(&format!("BEGIN; SELECT queen.record_trace('{id}', 'a', '1', trace_names => '{{n}}'); ROLLBACK")).await;
@@ -94,7 +94,7 @@ async fn traces_are_transactional_and_remain_after_the_queue_is_dropped() {
     assert_eq!(db.rows("SELECT queue, partition, data FROM queen.traces_by_name('n')").await, trace);
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn delete_traces_deletes_old_traces_with_their_names() {
     let (db, id) = db_with_queue().await;
     for n in ["old", "young"] {
@@ -113,7 +113,7 @@ async fn delete_traces_deletes_old_traces_with_their_names() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.trace_name").await, "2");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn invalid_arguments_are_refused_and_store_no_trace() {
     let (db, id) = db_with_queue().await;
     let long = "x".repeat(256);

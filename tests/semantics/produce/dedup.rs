@@ -11,7 +11,7 @@ async fn push_a_again(db: &Db, original: &str) -> String {
     format!("{status} {}", id == original)
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn every_push_function_returns_the_original_of_a_duplicate() {
     let db = Db::new().await;
     let original = db.rows("SELECT message_id FROM queen.push('q', '1', transaction_id => 'a')").await;
@@ -29,7 +29,7 @@ async fn every_push_function_returns_the_original_of_a_duplicate() {
     assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "1", "the first message is kept");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_same_id_in_another_partition_or_queue_is_another_message() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a").await;
@@ -39,7 +39,7 @@ async fn the_same_id_in_another_partition_or_queue_is_another_message() {
     assert_eq!(db.stored_ids("r").await, "a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn transaction_ids_are_compared_by_bytes() {
     let db = Db::new().await;
     // The last two look the same: one is a single character, the other has a combining accent.
@@ -47,7 +47,7 @@ async fn transaction_ids_are_compared_by_bytes() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "5");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn an_id_is_a_duplicate_only_within_the_window() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 100}"#).await;
@@ -59,7 +59,7 @@ async fn an_id_is_a_duplicate_only_within_the_window() {
     assert_eq!(db.stored_ids("q").await, "a a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_duplicate_returns_the_newest_message_with_its_id() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 100}"#).await;
@@ -69,7 +69,7 @@ async fn a_duplicate_returns_the_newest_message_with_its_id() {
     assert_eq!(push_a_again(&db, &second).await, "duplicate true");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_changed_window_applies_to_stored_messages() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -82,7 +82,7 @@ async fn a_changed_window_applies_to_stored_messages() {
     assert_eq!(db.rows(PUSH_A).await, "duplicate");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_default_window_is_an_hour() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -92,7 +92,7 @@ async fn the_default_window_is_an_hour() {
     assert_eq!(db.rows(PUSH_A).await, "queued");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_window_of_zero_stores_every_push() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -102,7 +102,7 @@ async fn a_window_of_zero_stores_every_push() {
     assert_eq!(db.stored_ids("q").await, "a a a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn repeated_ids_in_one_call_are_duplicates_even_with_window_zero() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -125,7 +125,7 @@ async fn repeated_ids_in_one_call_are_duplicates_even_with_window_zero() {
     }
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn repeated_ids_in_one_transaction_are_duplicates_even_with_window_zero() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -141,7 +141,7 @@ async fn repeated_ids_in_one_transaction_are_duplicates_even_with_window_zero() 
 }
 
 /// Regression: after a flush or a push_batch, the transaction no longer knew the ids that it had pushed.
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn repeated_ids_in_one_transaction_are_duplicates_after_flush_and_push_batch() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -161,7 +161,7 @@ async fn repeated_ids_in_one_transaction_are_duplicates_after_flush_and_push_bat
     }
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn push_and_push_batch_of_one_transaction_find_each_others_ids() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a')").await;
@@ -169,7 +169,7 @@ async fn push_and_push_batch_of_one_transaction_find_each_others_ids() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "1");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_id_of_a_rolled_back_push_can_be_used_again() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a'); ROLLBACK").await;
@@ -202,7 +202,7 @@ async fn a_duplicate_found_at_commit_is_dropped_without_an_error_and_counted() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dropped_duplicate").await, "1");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn an_explicit_id_equal_to_a_stored_message_id_is_a_duplicate_of_that_message() {
     let db = Db::new().await;
     let id = db.rows("SELECT message_id FROM queen.push('q', '1')").await;

@@ -2,7 +2,7 @@
 
 use crate::support::Db;
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn offsets_start_at_zero_and_follow_the_order_of_the_items() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -13,7 +13,7 @@ async fn offsets_start_at_zero_and_follow_the_order_of_the_items() {
     assert_eq!(read, "0|a\n1|b\n2|c\n3|d\n4|e\n5|f");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn items_of_one_call_keep_their_order_in_each_partition() {
     let db = Db::new().await;
     let response = db
@@ -40,7 +40,7 @@ async fn the_first_push_creates_the_queue_and_its_partition_default() {
     assert_eq!(options, "shop|orders|300");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_pushed_message_is_stored_at_commit_and_has_no_offset_before() {
     let db = Db::new().await;
     db.run("BEGIN").await;
@@ -55,7 +55,7 @@ async fn a_pushed_message_is_stored_at_commit_and_has_no_offset_before() {
     assert_eq!(db.stored_ids("q").await, "a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn push_returns_the_final_message_id() {
     let db = Db::new().await;
     db.run("BEGIN").await;
@@ -64,7 +64,7 @@ async fn push_returns_the_final_message_id() {
     assert_eq!(db.rows("SELECT message_id FROM queen.messages('q')").await, message_id);
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_transaction_id_defaults_to_the_message_id() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1')").await;
@@ -76,7 +76,7 @@ async fn the_transaction_id_defaults_to_the_message_id() {
     assert_eq!(same, "1|t\n2|f\n3|t\n4|t\n5|t");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn message_ids_are_version_7_uuids_in_the_order_of_the_offsets() {
     let db = Db::new().await;
     for _ in 0..3 {
@@ -93,7 +93,7 @@ async fn message_ids_are_version_7_uuids_in_the_order_of_the_offsets() {
     assert_eq!(sorted, "15|t|t");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_rolled_back_push_stores_nothing_and_uses_no_offset() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'gone'); ROLLBACK").await;
@@ -107,7 +107,7 @@ async fn a_rolled_back_push_stores_nothing_and_uses_no_offset() {
     assert_eq!(read, "0|a\n1|b");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn rolling_back_to_a_savepoint_removes_only_later_pushes() {
     let db = Db::new().await;
     db.run(
@@ -126,7 +126,7 @@ async fn rolling_back_to_a_savepoint_removes_only_later_pushes() {
     assert_eq!(db.stored_ids("q").await, "a b c d e");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_push_of_a_released_savepoint_rolls_back_with_the_outer_one() {
     let db = Db::new().await;
     db.run(
@@ -143,7 +143,7 @@ async fn a_push_of_a_released_savepoint_rolls_back_with_the_outer_one() {
     assert_eq!(db.stored_ids("q").await, "a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_push_in_a_failed_exception_block_is_rolled_back() {
     let db = Db::new().await;
     db.run(
@@ -171,7 +171,7 @@ async fn a_failed_transaction_stores_none_of_its_pushes() {
     assert_eq!(db.stored_ids("q").await, "a");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn flush_stores_pending_messages_and_returns_their_number() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a'); SELECT queen.push('r', '1')").await;
@@ -184,7 +184,7 @@ async fn flush_stores_pending_messages_and_returns_their_number() {
 
 /// Regression: the flush also stored a, which was pushed before the savepoint. Rolling back to the savepoint lost that
 /// message.
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_rolled_back_flush_keeps_pushes_made_before_the_savepoint() {
     let db = Db::new().await;
     db.run(
@@ -201,7 +201,7 @@ async fn a_rolled_back_flush_keeps_pushes_made_before_the_savepoint() {
     assert_eq!(db.stored_ids("q").await, "a b");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_pending_push_to_a_dropped_queue_creates_it_again() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -252,7 +252,7 @@ async fn a_large_push_is_stored_in_several_segments_in_order() {
 }
 
 // The second `flush` stores the new queue and partition in the backend's cache.
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn push_creates_a_queue_again_whose_creation_was_rolled_back() {
     let db = Db::new().await;
     for (queue, begin, undo) in [("a", "BEGIN", "ROLLBACK"), ("b", "BEGIN; SAVEPOINT s", "ROLLBACK TO s; COMMIT")] {

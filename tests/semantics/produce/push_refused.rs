@@ -2,7 +2,7 @@
 
 use crate::support::{Db, quote};
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn json_null_is_a_payload_and_sql_null_is_not() {
     let db = Db::new().await;
     db.run(
@@ -21,7 +21,7 @@ async fn json_null_is_a_payload_and_sql_null_is_not() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "3");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn an_invalid_item_prevents_the_whole_push() {
     let db = Db::new().await;
     let long = "x".repeat(65_536);
@@ -55,7 +55,7 @@ async fn a_transaction_id_may_have_65535_bytes() {
     assert_eq!(db.ack(&batch, &id, "completed").await, "ok released");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_payload_may_have_max_payload_bytes_but_not_more() {
     let db = Db::new().await;
     db.run("SET queen.max_payload_bytes = 100").await;
@@ -80,7 +80,7 @@ async fn a_payload_may_have_max_payload_bytes_but_not_more() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "3");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_push_without_items_is_accepted() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.push_batch('[]')").await, "");
@@ -89,7 +89,7 @@ async fn a_push_without_items_is_accepted() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn push_many_needs_as_many_ids_as_payloads() {
     let db = Db::new().await;
     let state =

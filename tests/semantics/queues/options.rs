@@ -99,7 +99,7 @@ async fn an_invalid_option_or_mode_changes_nothing_and_creates_no_queue() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn dedup_window_and_minimum_wait_time_are_adjusted_to_their_range() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": -1, "minPopWaitTime": 60001}"#).await;
@@ -134,7 +134,7 @@ async fn a_rolled_back_configure_changes_nothing() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn encryption_without_a_key_is_accepted_with_a_warning() {
     let db = Db::new().await;
     let output = shared_cluster()

@@ -326,22 +326,15 @@ async fn a_dump_keeps_the_choice_and_the_presets() {
     }
 }
 
-/// The libraries of 0.8.0 take a missing flag for false, and then behave unsafely.
 #[tokio::test]
-async fn the_defaults_for_the_libraries_are_the_same_in_every_database() {
+async fn the_recommended_defaults_are_the_same_in_every_database() {
     let expected = json!({
         "version": "0.7",
         "queue": {
             "completedRetentionSeconds": 604_800, "retryLimit": 12, "retryBackoff": "exponential", "retryJitter": 0.2,
             "maxDeliveries": 20, "leaseTime": 300, "deadlines": true, "replayTo": "group", "overlappingPushes": "all",
         },
-        "worker": {
-            "attempts": 13, "maxPause": 3600, "timeout": 3600, "grace": 25, "unknownJobsWait": 900, "logKeys": false,
-            "linkDelayedJobs": true, "undoneCompletionFails": true, "lostLeasesFailProbe": true,
-            "bigIntegersAsStrings": true, "convertAllAnnotations": true, "gatherEvents": true, "stuckSlotsWarn": true,
-            "retriesInherit": true, "timeoutsHoldKeys": true, "onceLeavesConnection": true, "stallsFailProbe": true,
-            "rebuildsRefuseGaps": true, "forksDropConnections": true, "secondCommitIsFatal": true,
-        },
+        "worker": {"attempts": 13, "maxPause": 3600, "timeout": 3600, "grace": 25, "unknownJobsWait": 900},
     });
     let db = Db::new().await;
     db.run("SELECT queen.configure('sql'), queen.configure_json('http', '{}')").await;

@@ -2,6 +2,7 @@
 
 use crate::support::{ALREADY_COMMITTED, Batch, Db, INVALID_LEASE, NO_LEASE, UNRESOLVABLE};
 use queen_tests::by_engine;
+use queen_tests::sidecar_sql::acknowledge;
 
 const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
@@ -257,7 +258,7 @@ async fn an_unknown_status_is_refused_in_sql_and_counts_as_a_failure_over_http()
         }
     }
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t", "no failure was counted");
-    let response = db.rows(&format!("SELECT queen.ack_batch_json('{}', '{QUEUE_MODE}')", item("complete"))).await;
+    let response = db.rows(&format!("SELECT {}", acknowledge(item("complete"), QUEUE_MODE))).await;
     assert!(response.contains(r#""success":true"#), "{response}");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, by_engine("-1|1|f", "-1|1|t"));
 }
@@ -307,7 +308,7 @@ async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
     );
     // Without a lease id, as Queen MQ's routes allow, it applies to queue mode.
     let unleased = serde_json::json!([{"transactionId": "c", "partitionId": batch.partition_id}]);
-    let response = db.rows(&format!("SELECT queen.ack_batch_json('{unleased}', NULL)::json #>> '{{0,error}}'")).await;
+    let response = db.rows(&format!("SELECT {} #>> '{{0,error}}'", acknowledge(unleased, ""))).await;
     assert_eq!(response, "consumer not found");
 }
 

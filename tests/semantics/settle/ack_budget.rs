@@ -149,7 +149,10 @@ async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count()
             "with the lease",
             "SELECT queen.ack('<P>', 'a', lease_id => '<L>'); SELECT queen.ack('<P>', 'b', lease_id => '<L>')",
         ),
-        ("without", r#"SELECT queen.ack_batch_json('[{"partitionId":"<P>","transactionId":"b"}]', NULL)"#),
+        (
+            "without",
+            r#"SELECT queen.ack_many_json('[{"acknowledgments":[{"partitionId":"<P>","transactionId":"b"}]}]')"#,
+        ),
         ("the whole lease", "SELECT queen.ack_lease('<L>')"),
         (
             "a batch",

@@ -2,15 +2,16 @@
 
 use crate::support::{Batch, Db, INVALID_LEASE, ack_items, quote, verdict_columns};
 use queen_tests::by_engine;
+use queen_tests::sidecar_sql;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum AckFunction {
     /// `ack`, one call per message.
     Ack,
-    /// `ack_batch_json`, one call per message.
+    /// `ack_many_json`, one call per message.
     AckWithoutLease,
     AckBatch,
-    AckBatchJson,
+    AckManyJson,
     /// `nack`, which accepts every status.
     Nack,
     Transaction,
@@ -27,7 +28,7 @@ const ACK_FUNCTIONS: [AckFunction; 6] = [
     AckFunction::Ack,
     AckFunction::AckWithoutLease,
     AckFunction::AckBatch,
-    AckFunction::AckBatchJson,
+    AckFunction::AckManyJson,
     AckFunction::Nack,
     AckFunction::Transaction,
 ];
@@ -64,14 +65,9 @@ async fn acknowledge(db: &Db, function: AckFunction, batch: &Batch, items: &[(&s
             let all = db.ack_all(batch, items).await;
             last = all.lines().last().unwrap_or_default().to_owned();
         }
-        AckFunction::AckBatchJson => {
-            let text = db
-                .rows(&format!(
-                    "SELECT queen.ack_batch_json({}, {})",
-                    quote(&ack_items(batch, items)),
-                    quote(&batch.group)
-                ))
-                .await;
+        AckFunction::AckManyJson => {
+            let text =
+                db.rows(&format!("SELECT {}", sidecar_sql::acknowledge(ack_items(batch, items), &batch.group))).await;
             let responses: Vec<serde_json::Value> = serde_json::from_str(&text).unwrap();
             assert_eq!(responses.len(), items.len());
             let response = responses.last().unwrap();

@@ -1,6 +1,7 @@
 //! Queen MQ's routes commit a cursor. What a consumer reports afterwards about an earlier message of its lease is not lost.
 
-use crate::support::{Batch, Db, ack_items, quote};
+use crate::support::{Batch, Db, ack_items};
+use queen_tests::sidecar_sql::acknowledge;
 use serde_json::Value;
 
 async fn leased(db: &Db) -> Batch {
@@ -11,8 +12,7 @@ async fn leased(db: &Db) -> Batch {
 
 /// Returns `success` and `dlq`.
 async fn report(db: &Db, batch: &Batch, id: &str, status: &str) -> (bool, bool) {
-    let text =
-        db.rows(&format!("SELECT queen.ack_batch_json({}, 'g')", quote(&ack_items(batch, &[(id, status)])))).await;
+    let text = db.rows(&format!("SELECT {}", acknowledge(ack_items(batch, &[(id, status)]), "g"))).await;
     let answer: Value = serde_json::from_str(&text).unwrap();
     (answer[0]["success"] == true, answer[0]["dlq"] == true)
 }

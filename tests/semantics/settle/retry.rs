@@ -171,11 +171,10 @@ async fn every_function_that_reports_a_failure_starts_the_pause() {
         )
     };
     type SqlCall = Box<dyn Fn(&Batch) -> String>;
-    let functions: [(&str, SqlCall); 7] = [
+    let functions: [(&str, SqlCall); 6] = [
         ("ack", Box::new(|b| format!("SELECT queen.ack('{}', 'a', 'failed', 'g', '{}')", b.partition_id, b.lease))),
         ("nack", Box::new(|b| format!("SELECT queen.nack('{}', 'a')", b.lease))),
         ("ack_batch", Box::new(move |b| format!("SELECT queen.ack_batch('[{}]', 'g')", item(b)))),
-        ("ack_batch_json", Box::new(move |b| format!("SELECT queen.ack_batch_json('[{}]', 'g')", item(b)))),
         (
             "ack_many_json",
             Box::new(move |b| {

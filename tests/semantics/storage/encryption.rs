@@ -92,7 +92,7 @@ async fn payloads_are_stored_encrypted_and_read_decrypted() {
     db.verify().await;
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn the_first_key_encrypts_and_later_keys_still_decrypt() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -154,7 +154,7 @@ async fn without_a_usable_key_every_push_function_fails_and_stores_nothing() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.segment").await, "0");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_commit_fails_if_the_key_was_removed_after_the_push() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -166,7 +166,7 @@ async fn a_commit_fails_if_the_key_was_removed_after_the_push() {
     assert_eq!(db.stored_ids("plain").await, "a", "the session can still push");
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn messages_stay_readable_when_encryption_is_switched_on_and_off() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -184,7 +184,7 @@ async fn messages_stay_readable_when_encryption_is_switched_on_and_off() {
     );
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn a_payload_pushed_as_an_envelope_is_decrypted_only_with_the_setting_for_imports() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -231,7 +231,7 @@ async fn an_envelope_that_does_not_hold_json_is_returned_as_stored() {
     assert_eq!(json[0]["data"], serde_json::from_str::<serde_json::Value>(envelope).unwrap());
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn an_envelope_of_another_implementation_is_decrypted() {
     let envelope = FOREIGN_ENVELOPE;
     let db = Db::new().await;

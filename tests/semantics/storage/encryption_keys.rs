@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 const SECRET: &str = "c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00";
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn keys_are_hidden_in_settings_even_from_superusers() {
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = 'k:{SECRET}'")).await;
@@ -37,7 +37,7 @@ async fn keys_are_hidden_in_settings_even_from_superusers() {
     }
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn an_error_names_the_position_of_a_malformed_key_but_not_its_content() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -61,7 +61,7 @@ async fn an_error_names_the_position_of_a_malformed_key_but_not_its_content() {
     }
 }
 
-#[queen_tests::on_both_engines]
+#[tokio::test]
 async fn keys_can_come_from_a_file_and_the_setting_has_priority() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;

@@ -55,7 +55,10 @@ impl Steps<'_> {
         ensure!(changed.is_empty(), "commit or remove these changes first:\n{changed}");
         let is_released = released::of(self.root, NAME)?.iter().any(|release| release.version == VERSION);
         let is_tagged = !self.git(&["tag", "--list", &format!("v{VERSION}")])?.is_empty();
-        ensure!(!is_released && !is_tagged, "{VERSION} is in sql/released.sha256 or has a tag, so it is released already");
+        ensure!(
+            !is_released && !is_tagged,
+            "{VERSION} is in sql/released.sha256 or has a tag, so it is released already"
+        );
         let heading = format!("## {VERSION}{UNRELEASED}");
         ensure!(self.changelog()?.contains(&heading), "CHANGELOG.md has no section \"{heading}\"");
         version::check(self.root)?;

@@ -441,9 +441,3 @@ def use_transaction(connection: Connection | AsyncConnection) -> Iterator[None]:
         yield
     finally:
         test_connections.remove(connection)
-
-
-@contextmanager
-def convert_all_annotations() -> Iterator[None]:
-    """Do nothing: tests convert as workers do. The README of 0.8.0 shows this call, so it must keep working."""
-    yield

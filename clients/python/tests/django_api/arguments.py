@@ -82,5 +82,5 @@ def test_a_further_positional_argument_counts_unless_it_is_null() -> None:
 
 
 def test_a_task_is_unique_only_among_those_of_its_type() -> None:
-    with pytest.raises(TypeError, match="use `unique_per_job`"):
+    with pytest.raises(TypeError, match=r"unknown option `unique`; there are .*unique_per_job"):
         with_options(ship, unique="7")

@@ -30,8 +30,6 @@ export interface EnqueueOptions {
    * one. With `delay` or `at`, replace the scheduled job instead.
    */
   uniquePerJob?: string | undefined;
-  /** @hidden Its type makes the compiler name the right option. */
-  unique?: { error: "there is no option `unique`; use `uniquePerJob`" };
   /** With `"started"`, another job can wait while a unique one runs. */
   uniqueUntil?: "settled" | "started" | undefined;
   /**
@@ -230,9 +228,6 @@ export function body(job: JobType, payload: string, { correlationId }: EnqueueOp
 }
 
 export function pushArguments(job: JobType, options: EnqueueOptions): PushArguments {
-  if (isObject(options) && "unique" in options) {
-    throw new TypeError("enqueue has no option `unique`; use `uniquePerJob`, whose text counts among the jobs of one type");
-  }
   knownOptions("enqueue", options, OPTIONS);
   const named: PushArguments = {
     partition: partitionOf(job, options),

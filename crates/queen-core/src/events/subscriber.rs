@@ -36,8 +36,9 @@ pub struct Subscriber {
     pub rebuild_of: Option<String>,
     /// `None` starts like `Oldest`, but nobody has confirmed that.
     pub start: Option<StartAt>,
-    /// Whether the declaration fails, instead of warning, if the group would repeat, skip or lack events unasked.
-    pub refuse_gap: bool,
+    /// The libraries send this key, without which the extension 0.9.0 only warns of a gap.
+    #[serde(rename = "refuseGap")]
+    _refuse_gap: Option<bool>,
 }
 
 /// What becomes of an event.

@@ -36,12 +36,6 @@ pub struct Options {
     flow: Option<Uuid>,
 }
 
-#[diagnostic::on_unimplemented(
-    message = "`Options` has no `unique`, which would drop a job for one of another type",
-    label = "call `unique_per_job` instead"
-)]
-pub trait UseUniquePerJob {}
-
 impl Options {
     /// Runs the job after this time.
     pub fn after(self, delay: Duration) -> Self {
@@ -72,16 +66,6 @@ impl Options {
     /// when they start.
     pub fn unique_per_job_until_started(self, key: impl Into<String>) -> Self {
         Self { unique: Some(Unique { text: key.into(), until: "started" }), ..self }
-    }
-
-    /// No call compiles. The method exists for its error, because the compiler suggests no doc alias of another crate.
-    ///
-    /// ```compile_fail,E0277
-    /// let options = queen_jobs::Options::default().unique("order-7");
-    /// ```
-    #[doc(hidden)]
-    pub fn unique(self, _: impl UseUniquePerJob) -> Self {
-        self
     }
 
     /// Stores the job only if the queue has had no job with this id in the last hour (queue option

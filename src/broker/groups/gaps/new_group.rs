@@ -25,38 +25,28 @@ use std::collections::BTreeSet;
 /// Services whose first starts lie within this time of the first event belong to one deployment.
 const FIRST_DEPLOYMENT: Micros = Micros::from_hours(1);
 
-/// A line for the log of that process.
-pub enum Line {
-    Info(String),
-    Warning(String),
-}
-
-/// Fails for a caller with the setting `refuseGap`, and returns the warning for any other.
-fn object(refuses_gap: bool, problem: String) -> Result<String> {
-    if refuses_gap { Err(error(ErrorKind::InvalidOption, problem)) } else { Ok(problem) }
-}
-
-/// Objects if a group that exists before its first subscriber does not stand at that subscriber's `start`.
-pub fn of_prepared(tables: &Tables, queue: &Queue, group: &str, subscriber: &Subscriber) -> Result<Option<Line>> {
+/// Fails if a group that exists before its first subscriber does not stand at that subscriber's `start`.
+pub fn of_prepared(tables: &Tables, queue: &Queue, group: &str, subscriber: &Subscriber) -> Result<()> {
     let seek = |target| moves::preview(tables, queue, group, None, target);
     let (verb, events) = match subscriber.start {
         Some(StartAt::Now) => ("gets", seek(Target::End).skipped),
         Some(StartAt::Oldest) => ("is past", seek(Target::Time(subscription::BEGINNING)).again),
-        None => return Ok(None),
+        None => return Ok(()),
     };
     if events == 0 {
-        return Ok(None);
+        return Ok(());
     }
     let problem = format!(
         "{} existed before its first subscriber, so the option start does not apply: it {verb} {events} stored \
          event(s). Remove that option to continue where the group is. To move the group, call queen.seek first",
         the_group(&queue.name, group)
     );
-    Ok(Some(Line::Warning(object(subscriber.refuse_gap, problem)?)))
+    Err(error(ErrorKind::InvalidOption, problem))
 }
 
-/// Ask before the group exists. Without `start`, objects to an incomplete rebuild, and to a group that seems renamed.
-pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &Subscriber) -> Result<Option<Line>> {
+/// Returns a line for the subscriber's log. Ask before the group exists.
+/// Without `start`, refuses an incomplete rebuild, and a group that seems renamed.
+pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &Subscriber) -> Result<Option<String>> {
     let History { stored, deleted } = History::of(tables, queue.qid);
     let stored = (stored - group_replay::count_for_others(tables, queue.qid, group)).max(0);
     let subject = the_group(&queue.name, group);
@@ -67,13 +57,13 @@ pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &S
     let is_rebuild = subscriber.rebuild_of.is_some();
     Ok(Some(match subscriber.start {
         _ if stored + deleted == 0 => return Ok(None),
-        Some(StartAt::Now) => Line::Info(format!("{subject} is new, and starts after {stored} stored event(s)")),
+        Some(StartAt::Now) => format!("{subject} is new, and starts after {stored} stored event(s)"),
         None if is_rebuild && deleted > 0 => {
             let problem = format!(
                 "{subject} cannot be a complete rebuild: retention has deleted {deleted} event(s), and {stored} \
                  are stored. If those are enough, as after a new snapshot, set the subscriber's option start to \"oldest\""
             );
-            Line::Warning(object(subscriber.refuse_gap, problem)?)
+            return Err(error(ErrorKind::InvalidOption, problem));
         }
         None if !is_rebuild && looks_renamed(tables, queue, subscriber) => {
             let problem = format!(
@@ -81,9 +71,9 @@ pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &S
                  is its new name, keep the old name, or the events are handled a second time, even with once. For a new \
                  service, set the subscriber's option start to \"oldest\" or \"now\""
             );
-            Line::Warning(object(subscriber.refuse_gap, problem)?)
+            return Err(error(ErrorKind::InvalidOption, problem));
         }
-        Some(StartAt::Oldest) | None => Line::Info(facts),
+        Some(StartAt::Oldest) | None => facts,
     }))
 }
 
@@ -93,7 +83,8 @@ fn looks_renamed(tables: &Tables, queue: &Queue, subscriber: &Subscriber) -> boo
         && history::has_message_before(tables, queue.qid, clock::now() - FIRST_DEPLOYMENT)
 }
 
-/// Objects if the worker has no `start`, its group is missing, and another group has run a stored job.
+/// Fails if the worker has no `start`, its group is missing, and another group has run a stored job. A caller that has
+/// turned `refuseGap` off gets a warning instead.
 pub fn of_worker(tables: &Tables, queue: &Queue, group: &str, settings: &Settings) -> Result<Option<String>> {
     let others = subscription::one_per_name(tables, queue.qid);
     if settings.start.is_some() || others.is_empty() || others.iter().any(|other| other.name == group) {
@@ -118,7 +109,7 @@ pub fn of_worker(tables: &Tables, queue: &Queue, group: &str, settings: &Setting
          option start to \"oldest\" to run all stored jobs, or to \"now\" to skip them",
         the_group(&queue.name, group)
     );
-    object(settings.refuse_gap, problem).map(Some)
+    if settings.refuse_gap == Some(false) { Ok(Some(problem)) } else { Err(error(ErrorKind::InvalidOption, problem)) }
 }
 
 /// Like [`of_worker`], for a worker whose first pop would create its group, which then begins with the oldest job.
@@ -134,7 +125,10 @@ pub fn of_undeclared_worker(tables: &Tables, queue: &Queue, group: &str, setting
         );
         return Err(error(ErrorKind::InvalidOption, problem));
     }
-    of_worker(tables, queue, group, settings).map(drop)
+    if settings.refuse_gap == Some(true) {
+        of_worker(tables, queue, group, settings)?;
+    }
+    Ok(())
 }
 
 /// A group is also past the jobs that it began behind, or that a seek or a cancel has taken from it.

@@ -60,13 +60,14 @@ async fn a_queue_that_refuses_order_points_to_its_groups() {
 }
 
 #[tokio::test]
-async fn a_workers_new_group_is_told_which_jobs_it_repeats() {
+async fn a_new_group_that_is_not_refused_is_told_which_jobs_it_repeats() {
+    const LENIENT: &str = r#"{"refuseGap": false}"#;
     let db = Db::new().await;
     work_in_parallel(&db, "g").await;
     let counts = r#"start with 4 stored job(s), of which the group "g" is done with 2"#;
-    assert!(start_worker(&db, "early", "{}").await.contains(counts));
+    assert!(start_worker(&db, "early", LENIENT).await.contains(counts));
     db.run("SELECT pg_sleep(7200)").await;
-    assert!(start_worker(&db, "renamed", "{}").await.contains(counts));
+    assert!(start_worker(&db, "renamed", LENIENT).await.contains(counts));
     assert_eq!(start_worker(&db, "renamed", "{}").await, "", "a restart");
     db.run("SELECT queen.drop_consumer_group('renamed'), queen.seek('q', 'second', to_end => true)").await;
     publish(&db, "k", "e").await;

@@ -64,7 +64,7 @@ async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
     db.run("SET queen.summary_min_partitions = 1").await;
     start(&db, r#"{"completedRetentionSeconds": 604800}"#).await;
     publish(&db, "removed", "x").await;
-    let strict = json!({"rebuildOf": "g", "refuseGap": true});
+    let strict = json!({"rebuildOf": "g"});
     assert_eq!(declare(&db, "early", strict.clone()).await, "[]");
     drain(&db, "early").await;
     drain(&db, "g").await;
@@ -76,9 +76,9 @@ async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
         assert!(state == "QN006" && text.contains("deleted 4 event(s), and 1 are stored"), "{text}");
     }
     assert_eq!(db.rows("SELECT name FROM queen.partition").await, "k");
-    assert!(declare(&db, "r", json!({"rebuildOf": "g"})).await.contains("deleted 4 event(s)"));
+    assert_eq!(declare(&db, "r", json!({"rebuildOf": "g", "start": "oldest"})).await, "[]");
     assert_eq!(declare(&db, "r", strict).await, "[]", "a restart");
-    let answer = db.rows(&declaration("s", json!({"rebuildOf": "g", "refuseGap": true, "start": "oldest"}))).await;
+    let answer = db.rows(&declaration("s", json!({"rebuildOf": "g", "start": "oldest"}))).await;
     assert!(answer.contains(r#""notes": []"#) && answer.contains("it lacks 4"), "{answer}");
     assert_seek_warns(&db, "to_timestamp => '-infinity'", "deleted at least 4 ");
     assert_seek_warns(&db, "to_timestamp => '2020-01-01'", "deleted at least 4 ");
@@ -90,20 +90,22 @@ async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
             text,
         );
     }
-    let settings = subscriber(json!({"rebuildOf": "g", "refuseGap": true}));
+    let settings = subscriber(json!({"rebuildOf": "g"}));
     assert_eq!(db.sqlstate(&format!("SELECT queen.pop_events('q', 'popped', '{settings}')")).await, "QN006");
     db.run("SELECT queen.erase('q', 'k', 'request')").await;
     assert_seek_warns(&db, "to_timestamp => '-infinity'", "deleted at least 4 ");
 }
 
 #[tokio::test]
-async fn start_counts_only_for_a_new_group_and_a_renamed_one_is_warned() {
+async fn start_counts_only_for_a_new_group_and_a_renamed_one_is_refused() {
     let db = Db::new().await;
     publish(&db, "k", "a b").await;
     assert!(db.rows(&declaration("g", json!({}))).await.contains("starts with 2 stored"));
     assert_eq!(declare(&db, "same deployment", json!({})).await, "[]");
     pass_days(&db, 1).await;
-    assert!(declare(&db, "renamed", json!({})).await.contains("2 stored event(s). Another group"));
+    for settings in [json!({}), json!({"refuseGap": true}), json!({"refuseGap": false})] {
+        assert!(db.error(&declaration("renamed", settings)).await.1.contains("2 stored event(s). Another group"));
+    }
     for (group, start) in [("g", "now"), ("mail", "now"), ("mail", "oldest"), ("search", "oldest")] {
         assert_eq!(declare(&db, group, json!({"start": start})).await, "[]");
     }
@@ -255,7 +257,7 @@ async fn erased_events_are_no_gap() {
     start(&db, "{}").await;
     publish(&db, "other", "x").await;
     db.run("SELECT queen.erase('q', 'k', 'request')").await;
-    assert_eq!(declare(&db, "r", json!({"rebuildOf": "g", "refuseGap": true})).await, "[]");
+    assert_eq!(declare(&db, "r", json!({"rebuildOf": "g"})).await, "[]");
     assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
     assert_seek_warns(&db, "to_timestamp => '-infinity', partition => 'k'", "");
     db.verify().await;
@@ -302,18 +304,21 @@ async fn a_dead_letter_without_followers_counts_as_unhandled() {
 }
 
 #[tokio::test]
-async fn the_first_subscriber_is_warned_if_its_prepared_group_stands_elsewhere() {
+async fn the_first_subscriber_is_refused_if_its_prepared_group_stands_elsewhere() {
     let db = Db::new().await;
     publish(&db, "k", "a b").await;
     for (mode, start, text) in [
         ("all", "now", "gets 2 stored"),
         ("new", "oldest", "is past 2 stored"),
-        ("all", "oldest", "[]"),
-        ("new", "now", "[]"),
+        ("all", "oldest", ""),
+        ("new", "now", ""),
     ] {
         let (group, settings) = (format!("{mode} {start}"), json!({"start": start, "blockOnDeadLetter": true}));
         db.run(&format!("SELECT queen.configure_group('q', '{group}', subscription_mode => '{mode}')")).await;
-        assert!(declare(&db, &group, settings.clone()).await.contains(text), "{group}");
+        if !text.is_empty() {
+            assert!(db.error(&declaration(&group, settings.clone())).await.1.contains(text), "{group}");
+            assert_eq!(declare(&db, &group, json!({"blockOnDeadLetter": true})).await, "[]");
+        }
         assert_eq!(declare(&db, &group, settings).await, "[]");
     }
     assert!(!db.notices(&declaration("late", json!({"start": "now"}))).contains("queen.seek"));

@@ -32,7 +32,7 @@ async fn a_block_outlasts_its_messages_and_a_rebuild_leaves_out_a_repair_without
     assert_eq!([db.stored_ids("q").await, drain(&db, "g").await], ["d", ""]);
     db.run(&repair("A")).await;
     maintain_after(&db, 1).await;
-    declare(&db, "r", json!({"rebuildOf": "g"})).await;
+    declare(&db, "r", json!({"rebuildOf": "g", "start": "oldest"})).await;
     assert_eq!([drain(&db, "g").await, drain(&db, "r").await], ["A d", "d"]);
 }
 

@@ -54,11 +54,6 @@ class Enqueueable(Protocol):
 
 def merge(earlier: Options, later: Options) -> Options:
     """Return the earlier options with the later ones on top. Raise an error if the later ones are wrong."""
-    if "unique" in later:
-        raise TypeError(
-            "there is no option `unique`; use `unique_per_job`, which compares only the jobs of one type, so that a "
-            "job cannot be dropped because of one of another type"
-        )
     if unknown := later.keys() - Options.__optional_keys__:
         raise TypeError(f"unknown option `{min(unknown)}`; there are {', '.join(sorted(Options.__optional_keys__))}")
     if later.get("after") is not None and later.get("at") is not None:

@@ -37,10 +37,11 @@ pub struct Settings {
     /// The explicit value for `completedRetentionSeconds`: how long finished jobs stay. Here, 0 means for ever.
     pub(super) set_keep_seconds: Option<i32>,
     /// Where a new group starts. `None` starts like `Oldest`, but the user has not asked for that. So if another group has
-    /// already run stored jobs, the call warns that the new group will run them again.
+    /// already run stored jobs, the call fails, because the new group would run them again.
     pub start: Option<StartAt>,
-    /// Whether the call fails in that case, instead of warning.
-    pub refuse_gap: bool,
+    /// False for a program that may only enqueue: it gets a warning instead. `None` counts as true in a declaration, and
+    /// as false in a call that only reads.
+    pub refuse_gap: Option<bool>,
 }
 
 impl Settings {
@@ -57,7 +58,7 @@ impl Settings {
             keep_seconds: 0,
             set_keep_seconds: None,
             start: None,
-            refuse_gap: false,
+            refuse_gap: None,
         };
         for (name, value) in given.iter().filter(|(_, value)| !value.is_null()) {
             match name.as_str() {
@@ -74,7 +75,7 @@ impl Settings {
                     let start = StartAt::deserialize(value).map_err(|_| invalid(name, value, "oldest or now"))?;
                     settings.start = Some(start);
                 }
-                "refuseGap" => settings.refuse_gap = flag(name, value)?,
+                "refuseGap" => settings.refuse_gap = Some(flag(name, value)?),
                 _ => {
                     let message = format!(
                         "unknown setting {:?}; the settings are attempts, ordered, deadLetterTo, copies, keepSeconds, \
