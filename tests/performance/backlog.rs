@@ -13,7 +13,7 @@ struct Partition {
 
 impl Partition {
     async fn open(backlog: usize, consumed: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let partition = Self {
             consumer: Consumer::open(&database, "billing", None).await,
             producer: Producer::open(&database).await,
@@ -121,7 +121,7 @@ async fn ack_of_100_ids_costs_at_most_15_times_an_ack_of_their_lease() {
 #[tokio::test]
 async fn small_pops_cost_the_same_after_a_huge_transaction() {
     let pushed_at_once = async |messages: usize| {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let push = format!(
             "SELECT count(*) FROM generate_series(1, {messages}) n,
                     queen.push('orders', to_jsonb(sha512(n::text::bytea)::text))"

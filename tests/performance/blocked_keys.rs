@@ -13,7 +13,7 @@ const KEYS_PER_CALL: i64 = 100;
 
 /// Gives each key an event that ends with this status, and then a second one.
 async fn fill(keys: i64, status: &str) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend.run(r#"SELECT queen.configure_group('orders', 'billing', '{"blockOnDeadLetter": true}')"#).await;
     backend.run(POP_EVENTS).await;
     let settle = format!(

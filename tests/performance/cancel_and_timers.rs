@@ -5,7 +5,7 @@ use crate::support::{Backend, Report, cluster};
 /// Returns a small and a large database, in which `fill` has run for each `n` from 1 to their size.
 async fn cases(size: usize, fill: &str) -> [Backend; 2] {
     let open = async |size: usize| {
-        let backend = Backend::open(&cluster().fresh_database().await).await;
+        let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
         backend.run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
         backend.run(&format!("SELECT count({fill}) FROM generate_series(1, {size}) n")).await;
         backend

@@ -14,7 +14,7 @@ struct DeadLetters {
 
 impl DeadLetters {
     async fn open(count: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let backend = Backend::open(&database).await;
         backend.run("SET statement_timeout = 0; SET jit = off").await;
         backend
@@ -141,7 +141,7 @@ struct FailingGroup {
 
 impl FailingGroup {
     async fn open(group: &str, ack: &'static str) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let producer = Producer::open(&database).await;
         producer
             .backend
@@ -193,7 +193,7 @@ async fn filing_a_dead_letter_costs_little_more_than_a_failed_ack() {
 /// Creates a queue with `partitions` partitions, files one dead letter and replays it. Returns the id of the replay
 /// plan.
 async fn replay_one(partitions: usize) -> (Backend, Uuid) {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = Backend::open(&database).await;
     let pushed = backend
         .number(
@@ -240,7 +240,7 @@ async fn status_of_a_replay_plan_costs_the_same_with_10_and_2_000_partitions() {
 
 #[tokio::test]
 async fn life_of_a_message_does_not_read_the_payload_of_its_dead_letter() {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend
         .run(
             "SELECT queen.push(queue, (SELECT jsonb_agg(md5(n::text)) FROM generate_series(1, 50000) n))
@@ -263,7 +263,7 @@ async fn life_of_a_message_does_not_read_the_payload_of_its_dead_letter() {
 
 #[tokio::test]
 async fn moving_all_dead_letters_takes_a_few_statements_and_appends_for_a_thousand() {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend.run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
     backend.run("SELECT queen.push_many('q', array_fill('1'::jsonb, ARRAY[1000]))").await;
     backend

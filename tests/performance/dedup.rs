@@ -20,7 +20,7 @@ struct Partition {
 
 impl Partition {
     async fn open(messages: usize, ids: TransactionIds) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let producer = Producer::open(&database).await;
         let partition = Self {
             push: producer

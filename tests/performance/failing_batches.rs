@@ -17,7 +17,7 @@ async fn complete_batch(backend: &Backend) -> (i64, u64) {
 
 #[tokio::test]
 async fn completing_a_part_of_a_failed_batch_writes_no_more_than_completing_any_batch() {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend.run(r#"SELECT queen.configure('orders', '{"retryBackoff": "none"}')"#).await;
     backend.run("SELECT queen.push_many('orders', array_fill('1'::jsonb, '{1000}'), 'ada')").await;
     // For a whole batch, the first message alone, and each half of the rest.
@@ -39,7 +39,7 @@ async fn completing_a_part_of_a_failed_batch_writes_no_more_than_completing_any_
 
 /// Returns the cost of a pop that takes an urgent message, while `keys` others must come alone. `give_back` ends their leases.
 async fn cost_of_urgent_pop(keys: usize, give_back: &str) -> f64 {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend.run(r#"SELECT queen.configure('orders', '{"retryBackoff": "none", "maxDeliveries": 3}')"#).await;
     backend.run(&format!("SELECT queen.push('orders', '1', 'key ' || n) FROM generate_series(1, {keys}) n")).await;
     for _ in 0..2 {

@@ -10,7 +10,7 @@ struct Subscribed {
 
 impl Subscribed {
     async fn open(groups: usize) -> Self {
-        let producer = Producer::open(&cluster().fresh_database().await).await;
+        let producer = Producer::open(&cluster().database_with_stopped_clock()).await;
         producer.fill(1, Generated).await;
         let pop = "SELECT count(*) FROM generate_series(1, COUNT) n, queen.pop('orders', 'g' || n, subscription_mode => 'new')";
         producer.backend.run(&pop.replace("COUNT", &groups.to_string())).await;

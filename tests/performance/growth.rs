@@ -4,7 +4,7 @@ use crate::support::{Backend, Report, cluster};
 use queen_tests::sidecar_sql;
 
 async fn open(setup: &str) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend.run(&format!("SET jit = off; SET client_min_messages = error; {setup}")).await;
     backend
 }

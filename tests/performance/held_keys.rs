@@ -1,21 +1,20 @@
 //! Keys that are paused or at their rate cost pops nothing.
 
-use crate::support::{Backend, Report, cluster, size, skip_recent_hints};
+use crate::support::{Backend, Report, cluster, size};
 
 const POP: &str =
     "SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop_jobs('q', 'g', 16)) l";
 
 /// Returns a worker's session. Each key has four jobs. Nine tenths of them come first, and get `status` for one job.
 async fn worker(parallel: &str, rate: i32, status: &str) -> Backend {
-    let (backend, keys) = (Backend::open(&cluster().fresh_database().await).await, size(5_000, 100_000));
+    let (backend, keys) = (Backend::open(&cluster().database_with_stopped_clock()).await, size(5_000, 100_000));
     let options = format!(
         r#"{{"parallel": "{parallel}", "partitionRateLimit": {rate}, "partitionRatePeriodSeconds": 3600, "leaseTime": 3600}}"#
     );
     backend.run(&format!("SELECT queen.configure('q', '{options}'), queen.configure_group('q', 'g')")).await;
     backend.run(POP).await;
-    // A commit that takes over 50 ms gives its keys a second hint, and each costs a pop one visit. So commits are small.
     let push = async |first: usize, last: usize| {
-        let pushes = "PERFORM queen.push_many('q', '{1, 2, 3, 4}', 'k' || k); IF k % 20 = 0 THEN COMMIT; END IF;";
+        let pushes = "PERFORM queen.push_many('q', '{1, 2, 3, 4}', 'k' || k); IF k % 500 = 0 THEN COMMIT; END IF;";
         backend.run(&format!("DO $$ BEGIN FOR k IN {first}..{last} LOOP {pushes} END LOOP; END $$")).await;
     };
     push(1, keys * 9 / 10).await;
@@ -48,7 +47,9 @@ async fn a_pop_costs_the_same_if_nine_tenths_of_the_keys_wait() {
             let held = worker(parallel, rate, status).await;
             let first = pop_cost(&held).await / pop_cost(&free).await;
             assert!(first < 2.0, "{name}, parallel {parallel}: the first pop costs {first} times as much");
-            skip_recent_hints(async || _ = (pop_cost(&held).await, pop_cost(&free).await)).await;
+            for backend in [&held, &free] {
+                backend.skip_recent_hints(async || _ = pop_cost(backend).await).await;
+            }
             report.compare(&format!("held keys/{name}, parallel {parallel}"), 1.3, &free, &held, pop_cost).await;
         }
     }
@@ -57,7 +58,7 @@ async fn a_pop_costs_the_same_if_nine_tenths_of_the_keys_wait() {
 
 /// Returns the cost of the pop that meets the hints of so many short retries in a key that has been paused since.
 async fn pop_after_retries(retries: usize) -> f64 {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     let run = async |sql: &str| backend.run(sql).await;
     run(r#"SELECT queen.configure('q', '{"parallel": "all"}'), queen.configure_group('q', 'g')"#).await;
     run(&format!("SELECT count(*) FROM queen.push_many('q', array_fill('1'::jsonb, ARRAY[{retries} + 1]), 'k')")).await;
@@ -78,7 +79,7 @@ async fn each_retry_in_a_paused_key_costs_the_next_pop_the_same() {
 
 #[tokio::test]
 async fn a_pop_cheaply_passes_the_keys_that_an_open_transaction_has_served() {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let (backend, other) = (Backend::open(&database).await, Backend::open(&database).await);
     backend.run(r#"SELECT queen.configure('q', '{"parallel": "all"}'), queen.configure_group('q', 'g')"#).await;
     backend.run(POP).await;

@@ -3,7 +3,7 @@
 use crate::support::{Backend, Report, cluster};
 
 async fn with_timers(count: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     // Pushes would take ten times as long.
     let fill = format!(
         "INSERT INTO queen.timer (tenant, queue, timer_key, partition, deliver_at, due_at, message_id, payload, is_encrypted,
@@ -57,7 +57,7 @@ async fn scheduled_jobs_are_listed_and_found_without_reading_the_others() {
 
 /// Each queue has 20 running jobs. `idle` has 20 retries in ordered partitions, beside idle ones. `failing` has many retries.
 async fn with_received(idle: usize, retries: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     for statement in [
         format!("SELECT queen.push('idle', '1', n::text) FROM generate_series(1, {idle} + 40) n"),
         // Segments have the same size in both cases.

@@ -1,7 +1,7 @@
 //! Priorities and a rate limit cost the same with any backlog, limit and history.
 
 use crate::support::TransactionIds::Generated;
-use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, Report, cluster, item, skip_recent_hints};
+use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, Report, cluster, item};
 
 struct Queue {
     producer: Producer,
@@ -12,7 +12,7 @@ struct Queue {
 
 impl Queue {
     async fn open(options: &str) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let (producer, holder) = (Producer::open(&database).await, Backend::open(&database).await);
         producer.backend.run(&format!("SELECT queen.configure('orders', '{options}')")).await;
         let consumer = Consumer::open(&database, "billing", None).await;
@@ -30,7 +30,7 @@ impl Queue {
 
     async fn pop_cost(&self) -> f64 {
         let pop = async || self.consumer.backend.run("SELECT queen.pop('orders', 'billing', auto_ack => true)").await;
-        skip_recent_hints(&pop).await;
+        self.consumer.backend.skip_recent_hints(&pop).await;
         let work = async {
             for _ in 0..CALLS_WITH_OLD_SNAPSHOT {
                 pop().await;
@@ -49,8 +49,8 @@ async fn rate_limit_costs_the_same_for_any_limit_and_history() {
         queue
     };
     let (few, many) = (open(100).await, open(2000).await);
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     for (queue, history) in [(&few, 100), (&many, 2000)] {
+        queue.producer.backend.run("SELECT pg_sleep(1)").await;
         // These pops delete the rows of the earlier ones, and their own stay in the window.
         queue.pop_singly(history / 4).await;
         queue.producer.backend.run(r#"SELECT queen.configure('orders', '{"ratePeriodSeconds": 3600}')"#).await;

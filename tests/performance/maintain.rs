@@ -5,7 +5,7 @@ use queen_tests::session::Session;
 
 #[queen_tests::on_ordered_engine]
 async fn no_call_waits_for_an_open_transaction_with_a_maintain() {
-    let db = cluster().fresh_database().await;
+    let db = cluster().database_with_stopped_clock();
     let (maintainer, worker, observer) =
         (Session::open(cluster(), &db).await, Session::open(cluster(), &db).await, Session::open(cluster(), &db).await);
     worker.run(r#"SELECT queen.configure('orders', '{"retentionEnabled": true, "retentionSeconds": 1}')"#).await;
@@ -38,7 +38,7 @@ async fn no_call_waits_for_an_open_transaction_with_a_maintain() {
 
 /// Creates a database with counts of dead letters for this many fingerprints. `maintain` has already summed them up.
 async fn create_counts(fingerprints: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend
         .run(&format!(
             "INSERT INTO queen.dlq_tally
@@ -76,7 +76,7 @@ async fn idle_maintain_writes_the_same_wal_with_10_and_10_000_fingerprints() {
 
 /// Creates old keys that one group has settled, and another never reads.
 async fn create_held_keys(keys: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     let each_key = format!("generate_series(1, {keys}) n");
     for statement in [
         r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 60, "retentionSeconds": 86400}')"#,

@@ -1,12 +1,12 @@
 //! Functions that return many messages need only the memory of their largest message.
 
-use crate::support::{Backend, cluster};
+use crate::support::{Backend, cluster, size};
 
 const PAYLOAD_BYTES: usize = 4 << 20;
 
 /// Creates a database with this many large messages in the queue `large`, and as many dead letters in the queue `dead`.
 async fn store(messages: usize) -> String {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = Backend::open(&database).await;
     for queue in ["large", "dead"] {
         for _ in 0..messages {
@@ -36,7 +36,8 @@ async fn peak_memory(database: &str, sql: &str, rows: usize) -> f64 {
 
 #[tokio::test]
 async fn lists_of_4_and_40_large_messages_need_the_same_memory() {
-    let (few, many) = (store(4).await, store(40).await);
+    let messages = size(20, 40);
+    let (few, many) = (store(4).await, store(messages).await);
     let mut above_limit = Vec::new();
     for sql in [
         "queen.messages('large')",
@@ -47,7 +48,7 @@ async fn lists_of_4_and_40_large_messages_need_the_same_memory() {
         "queen.dlq_list_v2()",
     ] {
         // A pop returns at most 64 MiB.
-        let rows = if sql.contains("pop") { 16 } else { 40 };
+        let rows = if sql.contains("pop") { 16 } else { messages };
         let (few, many) = (peak_memory(&few, sql, 4).await, peak_memory(&many, sql, rows).await);
         let line = format!("memory/{sql}: {:.2} [{many} against {few} kB]", many / few);
         println!("{line}");
@@ -64,7 +65,7 @@ async fn moving_8_and_80_large_dead_letters_needs_the_same_memory() {
     for mode in ["keep", "redact"] {
         let mut peaks = Vec::new();
         for count in [8, 80] {
-            let database = cluster().fresh_database().await;
+            let database = cluster().database_with_stopped_clock();
             let backend = Backend::open(&database).await;
             backend.run(&format!(r#"SELECT queen.configure('q', '{{"deadLetterPayload": "{mode}"}}')"#)).await;
             for _ in 0..count {
@@ -85,7 +86,7 @@ async fn moving_8_and_80_large_dead_letters_needs_the_same_memory() {
 
 #[tokio::test]
 async fn needed_keys_keeps_no_memory_for_each_segment() {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = Backend::open(&database).await;
     backend.run("SELECT queen.push('q', '1')").await;
     let few = peak_memory(&database, "queen.needed_keys()", 0).await;
@@ -100,7 +101,7 @@ async fn needed_keys_keeps_no_memory_for_each_segment() {
 
 #[tokio::test]
 async fn a_pop_that_checks_deadlines_keeps_only_a_few_megabytes_decompressed() {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = Backend::open(&database).await;
     let many_small = "queen.push_many('small', array_fill('1'::jsonb, ARRAY[900]), n::text)";
     let large = "queen.push('large', to_jsonb(repeat('x', 100000)))";

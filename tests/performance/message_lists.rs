@@ -4,7 +4,7 @@ use crate::support::{Backend, Report, cluster};
 
 /// Gives each key a completed message. The table `middle` has the one in the middle of the list.
 async fn with_idle_keys(keys: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     backend
         .run(&format!("SELECT count(queen.push('q', '1', partition => 'k' || n)) FROM generate_series(1, {keys}) n"))
         .await;
@@ -45,7 +45,7 @@ async fn a_lookup_by_id_does_not_search_each_key_that_shares_its_tag() {
     let names =
         "SELECT 'k' || n AS name FROM (SELECT generate_series(1, 2000000) AS n) s WHERE hashtext('k' || n) & 65535 = 0";
     let with_keys = async |keys: usize| {
-        let backend = Backend::open(&cluster().fresh_database().await).await;
+        let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
         backend.run("CREATE TABLE pushed (id uuid)").await;
         for row in backend.client.query(&format!("{names} LIMIT {keys}"), &[]).await.unwrap() {
             let push = format!("queen.push('q', '1', partition => '{}')", row.get::<_, &str>(0));

@@ -27,7 +27,7 @@ async fn outage(database: &str, others: &[&str]) -> Backend {
 
 #[tokio::test]
 async fn monitoring_reads_under_two_buffers_for_each_key_that_is_blocked_behind_or_unread() {
-    let backend = outage(&cluster().fresh_database().await, &["behind"]).await;
+    let backend = outage(&cluster().database_with_stopped_clock(), &["behind"]).await;
     backend.run("SELECT queen.configure_group('orders', 'unread', '{}')").await;
     push_to_all(&backend).await;
     backend.run("SET queen.automatic_maintenance = on; SELECT queen.maintain()").await;
@@ -51,7 +51,7 @@ async fn monitoring_reads_under_two_buffers_for_each_key_that_is_blocked_behind_
 
 #[tokio::test]
 async fn a_large_replay_for_one_group_holds_up_no_other() {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = outage(&database, &["events", "batches", "plain", "stopped"]).await;
     backend.run(REPLAY).await;
     let producer = Backend::open(&database).await;

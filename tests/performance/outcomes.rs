@@ -6,7 +6,7 @@ const REPORT: &str = "PERFORM queen.set_progress(current_setting('test.lease')::
 
 /// Also returns a session whose snapshot keeps all old reports.
 async fn after_reports(count: usize) -> [Backend; 2] {
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let [worker, export] = [Backend::open(&database).await, Backend::open(&database).await];
     worker.run("SELECT queen.push('q', '1', transaction_id => 'a')").await;
     worker

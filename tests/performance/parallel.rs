@@ -1,7 +1,6 @@
 //! In parallel partitions, calls cost the same with ten times as many retries, leases or full partitions.
 
 use crate::support::{Backend, Report, cluster};
-use std::time::Duration;
 
 const SIZES: [usize; 2] = [60, 600];
 const LIMIT: f64 = 1.5;
@@ -16,7 +15,7 @@ struct Queue {
 impl Queue {
     /// Creates the queue `orders` with these further options, and runs `setup`.
     async fn open(options: &str, setup: &str) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let backend = Backend::open(&database).await;
         backend.run(&format!(r#"SELECT queen.configure('orders', '{{"parallel": "all"{options}}}')"#)).await;
         backend.run(EMPTY_POP).await;
@@ -51,8 +50,10 @@ fn pop_and_ack(queue: &str) -> String {
 }
 
 /// Each pop with a limit reads the leases of the last second.
-async fn let_leases_age() {
-    tokio::time::sleep(Duration::from_millis(1100)).await;
+async fn let_leases_age(queues: &[Queue; 2]) {
+    for queue in queues {
+        queue.backend.run("SELECT pg_sleep(1.1)").await;
+    }
 }
 
 const PUSH: &str = "SELECT queen.push('orders', '1', transaction_id => 'k' || n) FROM generate_series(1, $n) n";
@@ -74,7 +75,7 @@ async fn calls_for_one_message_do_not_read_the_resting_retries() {
         INSERT INTO next TABLE one";
     compare(&mut report, "cancel", &queues, choose, cancel).await;
     let push = "SELECT queen.push('orders', '1')";
-    let ack = "SELECT 1 / (queen.ack_batch_json(items::text, NULL)::json #>> '{0,success}')::bool::int
+    let ack = "SELECT 1 / (queen.ack_many_json('[{\"acknowledgments\": ' || items || '}]')::json #>> '{0,0,success}')::bool::int
         FROM queen.pop('orders'),
              json_build_array(json_build_object('partitionId', partition_id, 'transactionId', transaction_id)) items";
     compare(&mut report, "ack without lease id", &queues, push, ack).await;
@@ -101,7 +102,7 @@ async fn finished_retries_leave_no_work_for_the_next_pop_and_wait() {
 async fn pop_with_a_limit_does_not_read_the_leases_in_flight() {
     let other = r#"SELECT queen.configure('other', '{"parallel": "all", "concurrency": 5}')"#;
     let queues = Queue::pair(r#", "concurrency": 10000"#, &format!("{other}; {PUSH}; {LEASE_ONE_BY_ONE}")).await;
-    let_leases_age().await;
+    let_leases_age(&queues).await;
     let mut report = Report::default();
     for queue in ["orders", "other"] {
         let push = format!("SELECT queen.push('{queue}', '1')");
@@ -126,7 +127,7 @@ async fn pop_at_its_limit_does_not_read_the_dead_rows_behind_a_long_lease() {
             queue.backend.run(&pop_and_ack("orders")).await;
         }
     }
-    let_leases_age().await;
+    let_leases_age(&queues).await;
     let mut report = Report::default();
     // The pop asks for more than is free, so it must check the long lease.
     let pop = "SELECT 1 / sum(queen.ack_lease(lease_id)) FROM queen.pop('orders', batch => 2)";
@@ -139,7 +140,7 @@ async fn pop_and_wait_do_not_visit_the_partitions_at_their_limit() {
     let fill = "SELECT queen.push('orders', '1', 'p' || n) FROM generate_series(1, $n) n, generate_series(1, 2)";
     let options = r#", "partitionConcurrency": 1, "leaseTime": 3600"#;
     let queues = Queue::pair(options, &format!("{fill}; {LEASE_ONE_BY_ONE}; {EMPTY_POP}")).await;
-    let_leases_age().await;
+    let_leases_age(&queues).await;
     let mut report = Report::default();
     compare(&mut report, "pop with full partitions", &queues, "", EMPTY_POP).await;
     compare(&mut report, "wait with full partitions", &queues, "", WAIT).await;

@@ -20,7 +20,7 @@ struct Queue {
 impl Queue {
     /// Creates a queue with two messages in each partition.
     async fn open(partitions: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let queue = Self {
             producer: Producer::open(&database).await,
             consumer: Consumer::open(&database, "billing", None).await,
@@ -251,7 +251,7 @@ async fn first_pop_of_a_group_from_30_000_partitions_holds_few_locks() {
 async fn cursors_of_busy_partitions_share_index_pages() {
     const PARTITIONS: usize = 20;
     const MESSAGES: usize = 300;
-    let database = cluster().fresh_database().await;
+    let database = cluster().database_with_stopped_clock();
     let backend = Backend::open(&database).await;
     backend
         .run(&format!(

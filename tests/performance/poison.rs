@@ -28,7 +28,7 @@ enum FailingMessage {
 
 impl Queue {
     async fn open(failing: FailingMessage) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let operator = Backend::open(&database).await;
         let options = r#"{"retryLimit": 1000000, "retryBackoff": "fixed", "retryDelay": 20, "retryJitter": 0}"#;
         operator.run(&format!("SELECT queen.configure('orders', '{options}')")).await;

@@ -12,7 +12,7 @@ struct Namespace {
 
 impl Namespace {
     async fn open(queues: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let backend = Backend::open(&database).await;
         let pop = "SELECT count(*) FROM queen.pop_matching('shop', consumer_group => 'g', auto_ack => true, subscription_mode => 'all')";
         let namespace = Self { pop: backend.prepare(pop).await, backend, queues };

@@ -20,7 +20,7 @@ struct Partition {
 
 impl Partition {
     async fn open(messages: usize, ids: TransactionIds) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         Producer::open(&database).await.fill(messages, ids).await;
         let backend = Backend::open(&database).await;
         backend.run("SELECT queen.pop('orders', 'billing', subscription_mode => 'all')").await;
@@ -122,7 +122,7 @@ struct ManyPartitions {
 
 impl ManyPartitions {
     async fn open(partitions: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let producer = Producer::open(&database).await;
         for _ in 0..2 {
             for from in (0..partitions).step_by(1000) {
@@ -183,7 +183,7 @@ struct DeadLetters {
 
 impl DeadLetters {
     async fn open(dead_letters: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         Producer::open(&database).await.fill(1_000, TransactionIds::Generated).await;
         let backend = Backend::open(&database).await;
         let file = "INSERT INTO queen.dead_letter_record

@@ -3,7 +3,7 @@
 use crate::support::{Backend, Report, cluster};
 
 async fn filled(size: usize) -> Backend {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     for sql in [
         r#"SELECT queen.configure('q', '{"parallel": "all"}'), queen.schedule('q', 's', '0 0 29 2 *', '1')"#,
         "CREATE TABLE job AS SELECT message_id FROM queen.push('q', '1')",

@@ -1,9 +1,7 @@
 //! Pushes and pops cost the same while an old transaction prevents VACUUM from removing dead rows.
 
 use crate::support::TransactionIds::Generated;
-use crate::support::{
-    Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, ROUNDS, Report, cluster, item, skip_recent_hints,
-};
+use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, ROUNDS, Report, cluster, item};
 
 /// Messages that are consumed after the old snapshot was taken. It keeps the dead rows that this leaves.
 const CONSUMED: usize = 3_000;
@@ -24,7 +22,7 @@ struct Queue {
 
 impl Queue {
     async fn open(snapshot: OldSnapshot, options: &str) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let producer = Producer::open(&database).await;
         producer.backend.run(&format!("SELECT queen.configure('orders', '{options}')")).await;
         let consumer = Consumer::open(&database, "billing", None).await;
@@ -55,7 +53,7 @@ impl Queue {
     }
 
     async fn consume_cost(&self, consumer: &Consumer, batch: usize) -> f64 {
-        skip_recent_hints(async || consumer.ack_lease(&consumer.pop(batch).await).await).await;
+        consumer.backend.skip_recent_hints(async || consumer.ack_lease(&consumer.pop(batch).await).await).await;
         let work = async {
             for _ in 0..CALLS_WITH_OLD_SNAPSHOT {
                 consumer.ack_lease(&consumer.pop(batch).await).await;
@@ -116,7 +114,11 @@ async fn compare_parallel(options: &str, limit: f64) {
     }
     held.check_snapshot().await;
     for batch in [1, 100] {
-        let consume = async |queue: &Queue| queue.consume_cost(&queue.consumer, batch).await;
+        let consume = async |queue: &Queue| {
+            // With the measurement's own pause, a second has three rounds.
+            queue.producer.backend.run("SELECT pg_sleep(0.2)").await;
+            queue.consume_cost(&queue.consumer, batch).await
+        };
         report.compare(&format!("snapshot/parallel, pop + ack, {batch}"), limit, &none, &held, consume).await;
     }
     report.assert_within_limits();

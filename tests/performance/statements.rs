@@ -22,7 +22,7 @@ struct Queue {
 
 impl Queue {
     async fn open(partitions: usize) -> Self {
-        let backend = Backend::open(&cluster().fresh_database().await).await;
+        let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
         let pop = "SELECT count(*) FROM queen.pop('orders', 'billing', 100000, max_partitions => 0, auto_ack => true,
                                                   subscription_mode => 'all')";
         backend.run(&format!("SET jit = off; SELECT queen.push('orders', '0'); {pop}")).await;
@@ -102,7 +102,7 @@ async fn pages_of_100_partitions_cost_the_same_with_1_000_and_10_000_partitions(
 /// The statement must not read each partition again for each group.
 #[tokio::test]
 async fn sample_of_1_000_groups_costs_little_more_than_reading_their_cursors() {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     let items = "SELECT json_agg(json_build_object('queue', 'orders', 'partition', 'p' || n, 'payload', n)) FROM generate_series(1, 10) n";
     backend.run(&format!("SET jit = off; SELECT count(*) FROM queen.push_batch(({items}))")).await;
     let pop = "queen.pop('orders', 'g' || n, 100, max_partitions => 0, auto_ack => true, subscription_mode => 'all')";

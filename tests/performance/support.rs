@@ -1,10 +1,9 @@
 //! Measures the cost of a call as the number of pages that it accesses plus the number of rows that it reads.
 //!
-//! PostgreSQL counts both for one session, so other load and the speed of the machine do not change them. A test
-//! compares a small case with a large one, for example a short backlog with a long one, by the ratio of their medians.
+//! PostgreSQL counts both for one session, and the databases have a clock that stands. So other load and the speed of the
+//! machine do not change them. A test compares a small case with a large one, for example a short backlog with a long one, by the ratio of their medians.
 
 use queen_tests::{Client, Cluster, shared_cluster};
-use std::time::Duration;
 use tokio_postgres::Statement;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
@@ -13,20 +12,13 @@ use uuid::Uuid;
 pub const ROUNDS: usize = 11;
 
 /// Calls per measurement in tests with an old snapshot, which keeps dead delivery hints. Once a second, a session reads
-/// all of these again. With few calls, most measurements contain no such read, even on a slow machine.
+/// all of these again. Most measurements contain no such read.
 pub const CALLS_WITH_OLD_SNAPSHOT: usize = 3;
 
 /// Returns the size of a large case. A test's name has that of the long run. The short one must still take a cost that
 /// grows in proportion above the test's limit.
 pub fn size(short: usize, long: usize) -> usize {
     if queen_tests::is_long() { long } else { short }
-}
-
-/// Waits until all delivery hints are older than 100 ms, and makes one call. After that, calls skip these hints.
-/// Younger ones are read by every call, and their number depends on the speed of the machine.
-pub async fn skip_recent_hints(call: impl AsyncFn()) {
-    tokio::time::sleep(Duration::from_millis(150)).await;
-    call().await;
 }
 
 /// Returns the shared cluster with enough memory for the large cases. Sessions count their accesses only in
@@ -65,6 +57,12 @@ impl Backend {
         work.await;
         self.run("SET track_counts = off; SELECT pg_stat_force_next_flush()").await;
         (self.accesses().await - before) as f64 / operations as f64
+    }
+
+    /// Lets all delivery hints get older than 100 ms, and makes one call. After that, calls skip these hints.
+    pub async fn skip_recent_hints(&self, call: impl AsyncFn()) {
+        self.run("SELECT pg_sleep(0.15)").await;
+        call().await;
     }
 
     /// Returns all page accesses and rows read that were counted in this database.

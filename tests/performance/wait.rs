@@ -2,7 +2,7 @@
 //! however many messages wait for a retry.
 
 use crate::support::TransactionIds::Generated;
-use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, Report, cluster, skip_recent_hints};
+use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, Report, cluster};
 
 const DEAD_HINTS: usize = 100_000;
 
@@ -16,6 +16,7 @@ impl Group {
     /// Creates a group without pending messages, and leaves dead hints. Half of them are for past times, as for
     /// messages, and half for future times, as for leases.
     async fn open(dead_hints: usize) -> Self {
+        // `due_json` avoids these hints after a scan has taken long, which needs the real clock. A slow machine only helps.
         let database = cluster().fresh_database().await;
         Producer::open(&database).await.fill(10, Generated).await;
         Consumer::open(&database, "billing", None).await.drain().await;
@@ -33,7 +34,7 @@ impl Group {
 
     /// Creates a group whose messages in a parallel partition all wait for a retry, except for a new one.
     async fn with_retries(retries: usize) -> Self {
-        let database = cluster().fresh_database().await;
+        let database = cluster().database_with_stopped_clock();
         let (waiter, holder) = (Backend::open(&database).await, Backend::open(&database).await);
         waiter.run(r#"SELECT queen.configure('orders', '{"parallel": "all"}')"#).await;
         waiter.run(&format!("SELECT queen.push('orders', '1') FROM generate_series(0, {retries})")).await;
@@ -46,7 +47,7 @@ impl Group {
     }
 
     async fn call_cost(&self, sql: &str) -> f64 {
-        skip_recent_hints(async || self.waiter.run(sql).await).await;
+        self.waiter.skip_recent_hints(async || self.waiter.run(sql).await).await;
         let work = async {
             for _ in 0..CALLS_WITH_OLD_SNAPSHOT {
                 self.waiter.run(sql).await;

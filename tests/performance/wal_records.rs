@@ -26,7 +26,7 @@ pub async fn records(backend: &Backend, statement: &str) -> u64 {
 
 /// Pushes, pops and acknowledges one message several times. Returns the lowest number of records of each call.
 async fn records_of_one_message(parallel: &str, overlapping_pushes: &str, waiting: usize) -> [u64; 3] {
-    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let backend = Backend::open(&cluster().database_with_stopped_clock()).await;
     let options = serde_json::json!({"parallel": parallel, "overlappingPushes": overlapping_pushes});
     backend.run(&format!("SELECT queen.configure('orders', '{options}')")).await;
     // The first calls create the partition and the group.
