@@ -11,7 +11,7 @@ hint_after_failure="If only generated or expected files are out of date, 'make e
 run_list_tests() {
     local filters
     mapfile -t filters < <(listed_tests tests/check.txt "$1")
-    run_layer "$pg_config" "$1" "${filters[@]}"
+    listed_tests tests/check.txt "$1" | check_names "$1" tests/check.txt && run_layer "$pg_config" "$1" "${filters[@]}"
 }
 
 mapfile -t list_layers < <(listed_layers tests/check.txt)
@@ -25,7 +25,6 @@ required_step "build the sidecar and the tests to check" build_layers sql securi
 step "lint: clippy" make --silent lint-clippy PG_CONFIG="$pg_config"
 step "unit tests" run_unit_tests
 step "unit tests of queen-jobs" run_unit_tests_of_jobs
-step "names in check.txt" check_listed_tests tests/check.txt
 for layer in sql security; do step "layer $layer" run_layer "$pg_config" "$layer"; done
 for layer in "${list_layers[@]}"; do step "lists of the layer $layer" run_list_tests "$layer"; done
 fill_cache

@@ -70,6 +70,12 @@ required_step() {
     if [ $failed_steps != "$failed_before" ]; then finish_steps; fi
 }
 
+# skipped_step NAME REASON
+skipped_step() {
+    echo "SKIPPED: $1: $2"
+    printf '%6s  %-6s  %s: %s\n' - skip "$1" "$2" >>"$QUEEN_STEP_LIST"
+}
+
 # Runs a command that has steps of its own.
 nested_steps() { "$@" || failed_steps=$((failed_steps + 1)); }
 

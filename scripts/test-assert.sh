@@ -80,8 +80,8 @@ fi
 
 source scripts/steps.sh
 required_step "with assertions: install the extension" install_into "$server" "$pg_config"
-step "with assertions: build the sidecar" build_layers "${layers[@]}"
+required_step "with assertions: build the sidecar" build_layers "${layers[@]}"
 for layer in "${layers[@]}"; do
-    step "with assertions: layer $layer" run_layer "$server" "$layer"
+    part_step "$layer" "with assertions: layer $layer" run_whole_layer "$server" "$layer"
 done
 finish_steps

@@ -10,6 +10,7 @@ profile=${QUEEN_TEST_PROFILE:-quick}
 cargo=${CARGO:-cargo}
 # scripts/node.sh fills this folder.
 PATH=$PWD/target/node/bin:$PATH
+source scripts/plan.sh
 
 # The result of a short run must depend only on the commit. Long runs look for new faults.
 if [ "${QUEEN_LONG:-}" = 1 ]; then default_seed=$((RANDOM << 15 | RANDOM)); else default_seed=24; fi
@@ -19,6 +20,7 @@ export QUEEN_WORKER_SEED=${QUEEN_WORKER_SEED:-$QUEEN_TEST_SEED}
 export QUEEN_ADMINISTRATION_SEED=${QUEEN_ADMINISTRATION_SEED:-$QUEEN_TEST_SEED}
 hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TEST_SEED for make, or PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED for cargo test."
 
+# The inputs of each layer are in .ci/inputs.toml.
 # runs        short      in `make test`
 #             split      its main routes in `make test`, and the others in the rest of `make test-all`
 #             rest       in that rest, one after the other, in cargo's order
@@ -26,7 +28,7 @@ hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TES
 #             side/rest  as `side`, but in a long run as `rest`
 #             alone      last, with nothing beside it, because it starts many processes that have deadlines
 # threads     cores+1    one more thread fills the time in which a test waits for its server
-#             4+         one for each core, but at least four, because most tests wait for a process or a timeout
+#             4+, 12+    one for each core, but at least so many, because most tests wait for a process or a timeout
 # shm_gb      the free space that /dev/shm must have for its clusters, if that is more than usual
 # programs    it needs more than PostgreSQL, so `make t` installs the test prerequisites
 # assertions  it exercises the extension's use of PostgreSQL's C functions, so test-assert.sh runs it
@@ -49,7 +51,7 @@ console       side       cores    -       yes       no          sidecar
 performance   side       1        16      no        no          other
 failover      side/rest  4+       -       yes       no          sidecar
 jobs          side/rest  cores    -       yes       no          libraries
-workers       alone      cores    -       yes       no          libraries
+workers       alone      12+      -       yes       no          libraries
 libraries     alone      4+       -       yes       no          libraries
 '
 
@@ -116,8 +118,13 @@ run_unit_tests_of_jobs() {
 # Leaves the compiled dependencies for CI, if they add to what it has.
 fill_cache() { .ci/cache.sh save || echo "the cache was not saved"; }
 
-# listed_tests FILE LAYER: prints the parts of names that a file such as tests/long.txt has for this layer.
-listed_tests() { sed -nE "s/^$2 +//p" "$1" | sed -E 's/(.*)\{(.*),(.*)\}(.*)/\1\2\4\n\1\3\4/'; }
+expand_braces() { sed -E 's/(.*)\{(.*),(.*)\}(.*)/\1\2\4\n\1\3\4/'; }
+
+# listed_tests FILE LAYER: prints the parts of names that a file such as tests/check.txt has for this layer.
+listed_tests() { sed -nE "s/^$2 +//p" "$1" | expand_braces; }
+
+# long_tests LAYER: prints the parts of the names of its tests that run only with QUEEN_LONG=1.
+long_tests() { if [ -e "tests/$1/long.txt" ]; then sed -E '/^(#|$)/d' "tests/$1/long.txt" | expand_braces; fi; }
 
 # listed_layers FILE
 listed_layers() { awk '/^[a-z]/ && !seen[$1]++ { print $1 }' "$1"; }
@@ -130,35 +137,57 @@ names_of_tests() {
     "$cargo" test --quiet "${packages[@]}" --test "$1" -- --list
 }
 
-# check_listed_tests FILE...: fails if a line matches no test.
-check_listed_tests() {
-    local file layer names part status=0
-    for file in "$@"; do
-        for layer in $(listed_layers "$file"); do
-            names=$(names_of_tests "$layer") || return
-            while read -r part; do
-                if [[ $names == *"$part"* ]]; then continue; fi
-                echo "FAILED: the layer $layer has no test \"$part\": correct its line in $file"
-                status=1
-            done < <(listed_tests "$file" "$layer")
-        done
+# check_names LAYER FILE: fails if a line of the input, which is from that file, matches no test of the layer.
+check_names() {
+    local names part parts status=0
+    mapfile -t parts
+    if [ ${#parts[@]} = 0 ]; then return; fi
+    names=$(names_of_tests "$1") || return
+    for part in "${parts[@]}"; do
+        if [[ $names == *"$part"* ]]; then continue; fi
+        echo "FAILED: the layer $1 has no test \"$part\": correct its line in $2"
+        status=1
     done
     return $status
 }
 
+# run_whole_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
+# As `run_layer`, without the cases that have passed. Also checks the layer's lines in the lists of tests.
+run_whole_layer() {
+    local status=0
+    long_tests "$2" | check_names "$2" "tests/$2/long.txt" || status=1
+    listed_tests tests/check.txt "$2" | check_names "$2" tests/check.txt || status=1
+    QUEEN_PASSED_CASES=$(passed_cases_of "$2") run_layer "$@" && return $status
+}
+
+# second_runs LAYER: prints the name of the run on parallel partitions of each test that runs on both engines.
+second_runs() { names_of_tests "$1" | sed -nE 's/::(ordered|parallel): test$/::parallel/p' | sort | uniq --repeated; }
+
+# run_second_engine SERVER_PG_CONFIG LAYER: runs what QUEEN_ONE_ENGINE leaves out.
+run_second_engine() {
+    local names
+    mapfile -t names < <(second_runs "$2" | grep -vFf <(long_tests "$2"))
+    run_layer "$1" "$2" --exact "${names[@]:?the layer $2 has no test for both engines}"
+}
+
 # run_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
 # QUEEN_TEST_FILTER selects tests by a part of their name.
+# QUEEN_ONE_ENGINE names a layer in which the tests for both engines run only on ordered partitions.
 run_layer() {
-    local name gigabytes options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
-    case $(layer_property "$2" threads) in
+    local name threads gigabytes options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1" "QUEEN_TEST_LAYER=$2")
+    threads=$(layer_property "$2" threads)
+    case $threads in
     1) options+=(--test-threads=1) ;;
     cores+1) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
-    4+) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
+    *+) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > ${threads%+} ? $(nproc) : ${threads%+}))}") ;;
     esac
     gigabytes=$(layer_property "$2" shm_gb)
     if [[ $gigabytes == [0-9]* ]]; then environment+=("QUEEN_CLUSTER_GB=$gigabytes"); fi
+    if [ "${QUEEN_ONE_ENGINE:-}" = "$2" ]; then
+        while read -r name; do options+=(--skip "$name"); done < <(second_runs "$2")
+    fi
     if [ "${QUEEN_LONG:-}" != 1 ]; then
-        while read -r name; do options+=(--skip "$name"); done < <(listed_tests tests/long.txt "$2")
+        while read -r name; do options+=(--skip "$name"); done < <(long_tests "$2")
     elif [ "$2" = model ]; then
         environment+=("QUEEN_MODEL_SECONDS=${QUEEN_MODEL_SECONDS:-600}")
     elif [ "$2" = workers ]; then
@@ -177,7 +206,7 @@ run_layer() {
 # run_with_unusual_defaults SERVER_PG_CONFIG LAYER [FILTER...]
 # Runs the tests of a layer that match a filter in databases with unusual formats: UNUSUAL_DEFAULTS in tests/common/mod.rs.
 run_with_unusual_defaults() {
-    env "PGRX_PG_CONFIG_PATH=$1" QUEEN_TEST_UNUSUAL=1 "$cargo" test "${packages[@]}" --test "$2" -- "${@:3}"
+    env "PGRX_PG_CONFIG_PATH=$1" "QUEEN_TEST_LAYER=$2" QUEEN_TEST_UNUSUAL=1 "$cargo" test "${packages[@]}" --test "$2" -- "${@:3}"
 }
 
 # install_into SERVER_PG_CONFIG BUILD_PG_CONFIG

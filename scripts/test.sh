@@ -6,7 +6,7 @@
 #   test.sh job JOB  one of CI's parallel jobs, which together run what `all` does: see ci_job in test-layers.sh
 # QUEEN_ASSERTIONS=instead   runs the layers of test-assert.sh only on PostgreSQL with assertions
 # QUEEN_ASSERTIONS=also      runs them on both servers
-# test-layers.sh and progress.sh list more variables.
+# test-layers.sh, plan.sh and progress.sh list more variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/test-layers.sh
@@ -23,6 +23,9 @@ if ! is_among "$assertions" no instead also; then
     exit 2
 fi
 
+# `make test` runs each test of this layer on one engine, and the rest on the other.
+split_by_engine=semantics
+if [ "${QUEEN_LONG:-}" = 1 ] || [ -n "${QUEEN_TEST_FILTER:-}" ]; then split_by_engine=''; fi
 main_routes=(push:: pop:: ack:: dead_letters::)
 side=(side side/rest)
 if [ "${QUEEN_LONG:-}" = 1 ]; then side=(side); fi
@@ -35,37 +38,49 @@ for layer in "${all_layers[@]}"; do
     other_layers+=("$layer")
 done
 
+# is_asserted LAYER: whether it runs on the server with assertions.
+is_asserted() { [ "$assertions" != no ] && [ "$(layer_property "$1" assertions)" = yes ] && is_due "$1"; }
+
 run_layers() {
     local layer asserted=()
-    for layer in "$@"; do
-        if [ "$assertions" != no ] && [ "$(layer_property "$layer" assertions)" = yes ]; then asserted+=("$layer"); fi
-    done
+    for layer in "$@"; do if is_asserted "$layer"; then asserted+=("$layer"); fi; done
     if [ ${#asserted[@]} != 0 ]; then nested_steps scripts/test-assert.sh "${asserted[@]}"; fi
     for layer in "$@"; do
         if [ "$assertions" = instead ] && is_among "$layer" "${asserted[@]}"; then continue; fi
-        step "layer $layer" run_layer "$pg_config" "$layer"
+        if is_among "$layer" "${short_layers[@]}"; then
+            step "layer $layer" run_whole_layer "$pg_config" "$layer"
+        else
+            part_step "$layer" "layer $layer" run_whole_layer "$pg_config" "$layer"
+        fi
     done
 }
 
+# shellcheck disable=SC2317 # `step` calls it
+run_pytest() { target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio "$@"; }
+
+# shellcheck disable=SC2317 # `step` calls it
+run_tests_of_crates() {
+    local status=0
+    run_unit_tests_of_jobs || status=1
+    "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}" || status=1
+    "$cargo" test --no-fail-fast "${packages[@]}" --doc && return "$status"
+}
+
 run_tests_outside_of_layers() {
-    # Each of these tests sets up two servers, so a short run has only the main one.
-    local databases=tests/databases
-    if [ "${QUEEN_LONG:-}" != 1 ]; then databases+=/test_resize.py::test_a_split_and_a_removal_keep_the_order_and_repeat_nothing; fi
-    step "names in the lists of tests" check_listed_tests tests/{long,check}.txt
-    step "unit tests of the console" npm --prefix sidecar/console test
-    step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
-        tests/{monitoring,packages,scripts} "$databases"
-    step "Debian's package" run_test_of_debian_package
-    step "unit tests of queen-jobs" run_unit_tests_of_jobs
-    step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
-    step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
+    local folder
+    part_step console_units "unit tests of the console" npm --prefix sidecar/console test
+    for folder in monitoring packages scripts databases; do
+        part_step $folder "tests of $folder" run_pytest tests/$folder
+    done
+    part_step debian "Debian's package" run_test_of_debian_package
+    part_step crates "tests of the crates and their documentation" run_tests_of_crates
 }
 
 # repeat_with_unusual_defaults LAYER...: repeats those of the layers that have such a variant.
 repeat_with_unusual_defaults() {
     if [ -n "${QUEEN_TEST_FILTER:-}" ]; then return; fi
     if is_among dead_letters "$@"; then
-        step "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
+        part_step dead_letters "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
     fi
     if [ "${QUEEN_LONG:-}" != 1 ]; then return; fi
     if is_among semantics "$@"; then
@@ -81,15 +96,25 @@ repeat_with_unusual_defaults() {
 run_short() {
     required_step "build the sidecar and the main tests" build_with_unit_tests "${short_layers[@]}" http
     step "unit tests" run_unit_tests
-    run_layers "${short_layers[@]}"
+    QUEEN_ONE_ENGINE=$split_by_engine run_layers "${short_layers[@]}"
     # Rust's harness would unite two filters.
     if [ -n "${QUEEN_TEST_FILTER:-}" ] && [ "$part" = all ]; then return; fi
     QUEEN_TEST_FILTER='' step "layer http, main routes" run_layer "$pg_config" http "${main_routes[@]}"
 }
 
+# shellcheck disable=SC2317 # `step` calls it
+build_due_tests() {
+    local layer targets=()
+    for layer in "${all_layers[@]}"; do if is_due_with_cases "$layer"; then targets+=("--test=$layer"); fi; done
+    if is_due second_engine; then targets+=(--test=semantics); fi
+    if is_due crates; then targets=(--tests); fi
+    # Without any test, the dependencies would get other features.
+    "$cargo" build "${packages[@]}" --bins "${targets[@]:---test=sql}" --keep-going
+}
+
 run_rest() {
     local side_job
-    step "build the other tests" "$cargo" build "${packages[@]}" --bins --tests --keep-going
+    required_step "build the other tests" build_due_tests
     # The job gets a process group, so that all of it ends after Ctrl+C.
     set -m
     (
@@ -102,11 +127,14 @@ run_rest() {
     set +m
     trap 'kill -- -$side_job 2>/dev/null; exit 130' INT TERM
     run_tests_outside_of_layers
+    if [ -n "$split_by_engine" ]; then
+        part_step second_engine "layer semantics, second engine" run_second_engine "$pg_config" "$split_by_engine"
+    fi
     run_layers "${other_layers[@]}"
     if [ -n "${QUEEN_TEST_FILTER:-}" ]; then
         run_layers http
     else
-        step "layer http, other routes" run_layer "$pg_config" http "${main_routes[@]/#/--skip=}"
+        part_step http "layer http, other routes" run_whole_layer "$pg_config" http "${main_routes[@]/#/--skip=}"
     fi
     repeat_with_unusual_defaults "${all_layers[@]}"
     nested_steps wait $side_job
@@ -129,6 +157,8 @@ run_job() {
 run() {
     source scripts/steps.sh
     required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
+    QUEEN_INSTALLATION=$(installation)
+    export QUEEN_INSTALLATION
     if is_among "$part" short all; then run_short; fi
     if is_among "$part" rest all; then run_rest; fi
     if [ "$part" = job ]; then run_job; fi
@@ -138,6 +168,8 @@ run() {
 
 mkdir -p target
 log=target/test-$part.log
+export QUEEN_TEST_TIMES=$PWD/target/test-$part.times
+: >"$QUEEN_TEST_TIMES"
 # Before an `||`, the function would ignore `set -e`.
 set +e
 (
@@ -145,15 +177,17 @@ set +e
     run
 ) 2>&1 | show_progress "$log"
 status=$?
+printf '\nThe slowest tests, of those in target/test-%s.times:\n' "$part"
+sort -rn "$QUEEN_TEST_TIMES" | sed -n 1,5p
 if [ $status != 0 ]; then scripts/failed-tests.sh "$log"; fi
 awk '
     /^=== / { step = substr($0, 5) }
     /^ +Compiling / && step ~ /layer / { print "FAILED: the step \"" step "\" has compiled " $2 " again"; again = 1 }
     /^test result: / { passed += $4; failed += $6; ignored += $8 }
     END { printf "\n%d tests passed, %d failed, %d ignored.\n", passed, failed, ignored; exit again }
-' <<<"$(<"$log")" | tee -a "$log" || status=1
+' <<<"$(<"$log")" | tee -a "$log" || { status=1 && forget_this_run; }
 if [ "$part" = short ]; then
     echo "Left out: the layers ${other_layers[*]} ${side_layers[*]} ${lone_layers[*]};"
-    echo "the other routes, unusual defaults, queen-jobs, the crates' test programs, monitoring and packages. 'make test-all' runs them, too."
+    echo "the second engine, the other routes, unusual defaults, queen-jobs, the crates' test programs, monitoring and packages. 'make test-all' runs them, too."
 fi
 exit $status

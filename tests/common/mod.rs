@@ -47,6 +47,7 @@ pub mod sidecar_sql;
 pub mod stopped_commit;
 pub mod tcp_server;
 pub mod temporary;
+pub mod timing;
 pub mod tokens;
 
 use folders::Folder;
@@ -122,6 +123,11 @@ pub fn alter_database(database: &str, settings: &[(&str, &str)]) -> String {
 /// Returns whether this run includes the long tests.
 pub fn is_long() -> bool {
     std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1")
+}
+
+/// Returns whether CI leaves out these cases of the layer, which have passed with the same inputs: see `.ci/inputs.toml`.
+pub fn has_passed(cases: &str) -> bool {
+    std::env::var("QUEEN_PASSED_CASES").is_ok_and(|passed| passed.lines().any(|name| name == cases))
 }
 
 fn has_unusual_defaults() -> bool {
@@ -235,6 +241,7 @@ impl Cluster {
     }
 
     fn new_folder() -> Self {
+        timing::begin();
         let bin = bindir();
         let guard = Folder::for_cluster();
         Self {

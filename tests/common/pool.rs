@@ -29,6 +29,7 @@ thread_local! {
 pub fn shared_cluster() -> &'static Cluster {
     let is_task = std::thread::current().name().is_some_and(|name| name.starts_with("tokio-"));
     assert!(!is_task, "call shared_cluster() outside of the spawned task, which does not know its test");
+    crate::timing::begin();
     LOAN.with_borrow_mut(|loan| loan.get_or_insert_with(borrow).0)
 }
 

@@ -1,9 +1,10 @@
 //! Each scenario of `run.mjs` is a test. They run in their order, and share a sidecar and a browser: starting those costs
 //! more than most scenarios do, and the last one looks at what the others have left.
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Failed};
 use queen_tests::browser::require_chromium;
 use queen_tests::sidecar::Sidecar;
+use queen_tests::timing;
 use queen_tests::tokens::{ADA, AUTHENTICATION, EVE, GRACE};
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::io::{BufRead, BufReader, Write};
@@ -49,7 +50,7 @@ fn main() -> ExitCode {
     let node = Arc::new(Mutex::new(node));
     let trial = |name: &str| {
         let (node, scenario) = (node.clone(), name.to_owned());
-        Trial::test(name, move || run(&mut node.lock().expect("the script"), &scenario))
+        timing::trial(name, move || run(&mut node.lock().expect("the script"), &scenario))
     };
     let trials = String::from_utf8_lossy(&list.stdout).lines().map(trial).collect();
     let conclusion = libtest_mimic::run(&Arguments { test_threads: Some(1), ..Arguments::from_args() }, trials);

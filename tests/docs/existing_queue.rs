@@ -3,6 +3,7 @@
 use crate::markdown;
 use libtest_mimic::Trial;
 use queen_tests::shared_cluster;
+use queen_tests::timing;
 
 const PAGE: &str = include_str!("../../docs/reference/defaults.md");
 
@@ -10,7 +11,7 @@ const PAGE: &str = include_str!("../../docs/reference/defaults.md");
 const OPTIONS: &str = "SELECT queue, options - 'parallel' FROM queen.queues ORDER BY queue";
 
 pub fn trial() -> Trial {
-    Trial::test("the page on defaults gives an existing queue the recommended values", || {
+    timing::trial("the page on defaults gives an existing queue the recommended values", || {
         let cluster = shared_cluster();
         let (recommended, existing) = (cluster.fresh_database_blocking(), cluster.fresh_database_blocking());
         cluster.psql(&recommended, "SELECT queen.configure('orders', '{}'), queen.configure('orders.dead', '{}')");

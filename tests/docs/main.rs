@@ -19,8 +19,9 @@ mod markdown;
 mod mentions;
 mod removed_functions;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Failed};
 use queen_tests::shared_cluster;
+use queen_tests::timing;
 use std::fs;
 use std::path::Path;
 
@@ -34,13 +35,13 @@ fn main() {
         let name = name_of(&document);
         if name == "README.md" || name.starts_with("docs/") || name.starts_with("tests/docs/") {
             let document = document.clone();
-            trials.push(Trial::test(name.clone(), move || run(&name, &document)));
+            trials.push(timing::trial(name.clone(), move || run(&name, &document)));
         }
     }
     for document in links::markdown_files(&root) {
         let name = name_of(&document);
         let (root, names_sources) = (root.clone(), name == "CONTRIBUTING.md" || name.starts_with("docs/internals/"));
-        trials.push(Trial::test(format!("references of {name}"), move || {
+        trials.push(timing::trial(format!("references of {name}"), move || {
             let mut wrong = links::broken_links(&document);
             if names_sources {
                 wrong.extend(links::missing_sources(&root, &document));
@@ -52,7 +53,7 @@ fn main() {
             }
         }));
     }
-    trials.push(Trial::test("references of source files", move || match mentions::broken(&root).as_slice() {
+    trials.push(timing::trial("references of source files", move || match mentions::broken(&root).as_slice() {
         [] => Ok(()),
         wrong => Err(format!("these pages or headings do not exist:\n{}", wrong.join("\n")).into()),
     }));

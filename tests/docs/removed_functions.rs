@@ -3,6 +3,7 @@
 use crate::markdown;
 use libtest_mimic::Trial;
 use queen_tests::shared_cluster;
+use queen_tests::timing;
 
 const GUIDE: &str = include_str!("../../docs/guides/upgrade.md");
 
@@ -22,6 +23,7 @@ const HEALTHY: &str = r#"
 const CALLERS: &str = r#"
     CREATE SCHEMA old;
     CREATE VIEW old.letters AS SELECT error FROM queen.dlq_list();
+    CREATE VIEW old.late AS SELECT late_keys FROM queen.depths_with_keys();
     CREATE MATERIALIZED VIEW old.failures AS SELECT error FROM queen.dlq_failures() WITH NO DATA;
     CREATE FUNCTION old.atomic() RETURNS SETOF text LANGUAGE sql BEGIN ATOMIC SELECT line FROM queen.dlq_export(); END;
     CREATE FUNCTION old.plain() RETURNS bigint LANGUAGE sql AS $$SELECT count(queen.job_json(j)) FROM queen.jobs('running') j$$;
@@ -32,7 +34,7 @@ const CALLERS: &str = r#"
     CREATE PROCEDURE old.dynamic() LANGUAGE plpgsql AS $$BEGIN EXECUTE 'SELECT queen.set_compatibility(NULL)'; END$$"#;
 
 pub fn trial() -> Trial {
-    Trial::test("the upgrade guide finds the callers of removed functions, and no others", || {
+    timing::trial("the upgrade guide finds the callers of removed functions, and no others", || {
         finds_callers();
         Ok(())
     })
@@ -59,6 +61,7 @@ fn finds_callers() {
             "function|old.atomic()|dlq_export",
             "procedure|old.dynamic()|set_compatibility",
             "materialized view|old.failures|dlq_failures",
+            "view|old.late|depths_with_keys",
             "view|old.letters|dlq_list",
             "function|old.on_path()|compatibility",
             "function|old.on_path()|jobs",
@@ -67,6 +70,7 @@ fn finds_callers() {
             "function|old.quoted()|jobs",
         ]
     );
+    sql("DROP VIEW old.late");
     let refused = cluster.try_psql(&database, "ALTER EXTENSION queen UPDATE");
     let error = String::from_utf8_lossy(&refused.stderr);
     assert!(error.contains("is removed, and other objects depend on it") && error.contains(" old."), "{error}");

@@ -10,9 +10,10 @@ mod python_package;
 mod rollout;
 mod sixty_days;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Arguments, Failed};
 use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::releases::{grant_singly, last as last_release};
+use queen_tests::timing;
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -85,7 +86,7 @@ impl Build {
         self.check_as(SUPERUSER, &database)
     }
 
-    /// Checks in a database whose migration calls `use_defaults`, as the manual of 0.8.0 has asked.
+    /// Checks in a database whose migration calls `use_defaults`.
     fn check_after_use_defaults(&self) -> Result<(), Failed> {
         let database = shared_cluster().fresh_database_blocking();
         shared_cluster().psql(&database, "SELECT queen.use_defaults('0.7')");
@@ -138,17 +139,27 @@ fn next_program_works(language: &'static str, main: &str) -> Result<(), Failed> 
     build.enqueue_for(&build)
 }
 
+/// Returns the language of a trial, unless it also reads the library of another.
+fn only_library_of(trial: &str) -> Option<&str> {
+    match trial.split_once("::")? {
+        (_, "test_capabilities") => None,
+        ("python_package" | "rollout" | "sixty_days", _) => Some("python"),
+        (language, _) => Some(language),
+    }
+}
+
 fn main() -> ExitCode {
     let mut trials = Vec::new();
     for (language, main) in LANGUAGES {
         let name = format!("{language}::the_program_of_the_last_release_works_with_its_library_and_with_ours");
-        trials.push(Trial::test(name, move || frozen_program_works(last_release(), language, main)));
+        trials.push(timing::trial(name, move || frozen_program_works(last_release(), language, main)));
         let name = format!("{language}::the_program_for_the_next_release_works");
-        trials.push(Trial::test(name, move || next_program_works(language, main)));
+        trials.push(timing::trial(name, move || next_program_works(language, main)));
     }
     trials.extend(rollout::trials());
     trials.extend(sixty_days::trials());
     trials.extend(python_package::trials());
+    trials.retain(|trial| !only_library_of(trial.name()).is_some_and(queen_tests::has_passed));
     // It takes longest, and would otherwise run alone at the end.
     trials.sort_by_key(|trial| trial.name() != "python_package::test_examples");
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()

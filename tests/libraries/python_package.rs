@@ -1,6 +1,7 @@
 //! Runs the tests of the Python package `queen-jobs`. Each file in `clients/python/tests` is a test with its own database.
 
 use libtest_mimic::{Arguments, Failed, Trial};
+use queen_tests::timing;
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::process::Command;
 
@@ -12,7 +13,7 @@ pub fn trials() -> Vec<Trial> {
     let mut names: Vec<String> = files.filter_map(name).filter(|name| name.starts_with("test_")).collect();
     assert!(!names.is_empty());
     names.sort();
-    names.into_iter().map(|name| Trial::test(format!("python_package::{name}"), move || run(&name))).collect()
+    names.into_iter().map(|name| timing::trial(format!("python_package::{name}"), move || run(&name))).collect()
 }
 
 fn run(name: &str) -> Result<(), Failed> {

@@ -2,6 +2,7 @@
 
 use libtest_mimic::{Failed, Trial};
 use queen_tests::clock::Clock;
+use queen_tests::timing;
 use queen_tests::{Cluster, SUPERUSER};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -11,7 +12,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 pub fn trials() -> [Trial; 4] {
     [("healthy", "week"), ("healthy", "ever"), ("eventful", "week"), ("eventful", "ever")]
-        .map(|(story, kept)| Trial::test(format!("sixty_days::{story}::kept_for_{kept}"), move || run(story, kept)))
+        .map(|(story, kept)| timing::trial(format!("sixty_days::{story}::kept_for_{kept}"), move || run(story, kept)))
 }
 
 fn run(story: &str, kept: &str) -> Result<(), Failed> {

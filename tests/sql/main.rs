@@ -8,6 +8,7 @@
 mod checkup;
 
 use libtest_mimic::{Arguments, Failed, Trial};
+use queen_tests::timing;
 use queen_tests::{compare, shared_cluster};
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -17,10 +18,10 @@ fn main() {
     let arguments = Arguments::from_args();
     let trials = scripts().into_iter().map(|script| {
         let name = script.file_stem().unwrap_or_default().to_string_lossy();
-        Trial::test(name.into_owned(), move || run(&script))
+        timing::trial(name.into_owned(), move || run(&script))
     });
     let mut trials: Vec<Trial> = trials.collect();
-    trials.push(Trial::test("errors_has_every_sqlstate", has_every_sqlstate));
+    trials.push(timing::trial("errors_has_every_sqlstate", has_every_sqlstate));
     let checkups: [(&str, fn()); 4] = [
         ("checkup::each_statement_ends_its_finding", checkup::each_statement_ends_its_finding),
         (
@@ -34,7 +35,7 @@ fn main() {
         ("checkup::a_tenant_sees_and_mends_only_its_own_queues", checkup::a_tenant_sees_and_mends_only_its_own_queues),
     ];
     for (name, test) in checkups {
-        trials.push(Trial::test(name, move || {
+        trials.push(timing::trial(name, move || {
             test();
             Ok(())
         }));

@@ -19,13 +19,18 @@ mod single_grants;
 mod stored;
 mod update;
 
-use queen_tests::releases::{frozen, last as last_release, older as releases};
+use queen_tests::releases::{frozen, last as last_release, older};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
 use std::path::Path;
 use std::process::{Command, Output};
 
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 const UPDATE: &str = "ALTER EXTENSION queen UPDATE";
+
+/// Returns the first and the last release, and those between them unless they have passed with today's extension.
+fn releases() -> Vec<&'static str> {
+    if queen_tests::has_passed("each_release") { vec![older()[0], last_release()] } else { older() }
+}
 
 /// Creates a database with this version of the extension.
 fn database_of(cluster: &Cluster, version: &str) -> String {

@@ -1,6 +1,6 @@
 //! The update brings the role `queen_service`, whose name a cluster may have used already.
 
-use crate::{UPDATE, database_of, releases, stderr};
+use crate::{UPDATE, database_of, older, stderr};
 use queen_tests::Cluster;
 
 const PUSH: &str = "SELECT queen.push('q', '1')";
@@ -10,7 +10,7 @@ fn the_update_creates_the_role_of_services_and_takes_nothing_from_a_namesake() {
     let cluster = Cluster::start_plain();
     // Later releases have the role already.
     let last = "0.4.0";
-    for release in releases().into_iter().filter(|release| queen_tests::is_long() || *release == last) {
+    for release in older().into_iter().filter(|release| queen_tests::is_long() || *release == last) {
         let database = database_of(&cluster, release);
         cluster.psql(&database, UPDATE);
         cluster.psql(&database, "CREATE ROLE app IN ROLE queen_service; SELECT queen.grant('push', 'q', 'app')");

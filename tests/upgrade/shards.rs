@@ -1,7 +1,7 @@
 //! A shard of 0.8.0 or earlier becomes an ordinary database, by the steps of the changelog, and keeps all that it stores.
 
 use crate::markdown::blocks;
-use crate::{UPDATE, assert_catalog_is_fresh, error_of, load_dump, releases};
+use crate::{UPDATE, assert_catalog_is_fresh, error_of, load_dump, older};
 use queen_tests::releases::frozen;
 use queen_tests::{SUPERUSER, shared_cluster};
 use serde_json::Value;
@@ -144,7 +144,7 @@ fn each_released_shard_is_updated_to_the_shell() {
         cluster.psql(&fresh, "SELECT version FROM pg_available_extension_versions WHERE name = 'queen_shards'");
     // The script of 0.1.0 names an argument `json`, which is a keyword from PostgreSQL 17 on.
     let has_keyword = cluster.psql(&fresh, "SELECT current_setting('server_version_num')::int >= 170000") == "t";
-    let mut released = releases();
+    let mut released = older();
     released.truncate(1 + released.iter().position(|&release| release == RELEASE).expect("a release"));
     for release in released.into_iter().skip(if has_keyword { 2 } else { 1 }) {
         assert!(versions.contains(release), "{release}");

@@ -47,6 +47,7 @@ mod watching;
 
 use libtest_mimic::{Arguments, Trial};
 use queen_tests::is_long;
+use queen_tests::timing;
 use rights::Role;
 use std::process::ExitCode;
 
@@ -149,7 +150,7 @@ const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
 
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
     let frozen = releases::Build::of_trial(&name);
-    Trial::test(name, move || {
+    timing::trial(name, move || {
         // Relays run on the other thread, so they go on while a case waits for pg_ctl.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         queen_tests::pool::returning_afterwards(|| match frozen {
@@ -289,16 +290,24 @@ fn main() -> ExitCode {
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     processes::leave_out(&mut all);
     releases::leave_out(&mut all);
+    all.retain(|trial| !only_library_of(trial.name()).is_some_and(queen_tests::has_passed));
     // These come last, because they occupy their threads while they wait for a compiler.
     all.sort_by_key(|trial| trial.name().starts_with(releases::PREFIX));
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));
-    let mut arguments = Arguments::from_args();
-    // Most cases wait for a lease or a deadline.
-    arguments.test_threads.get_or_insert(12);
-    let conclusion = libtest_mimic::run(&arguments, all);
+    let conclusion = libtest_mimic::run(&Arguments::from_args(), all);
     releases::remove_builds();
     conclusion.exit_code()
+}
+
+/// Returns the language of a trial, unless it also uses the library of another.
+fn only_library_of(trial: &str) -> Option<&'static str> {
+    if trial.ends_with("a_producer_in_python") || trial == "typescript_package::orders" {
+        return None;
+    }
+    let prefixes = [Role::Admin.prefix(), processes::PREFIX, releases::PREFIX];
+    let label = prefixes.into_iter().fold(trial, str::trim_start_matches).replacen("processes_", "python_", 1);
+    LANGUAGES.iter().map(|language| language.name).find(|name| label.starts_with(name))
 }
 
 fn suite(role: Role) -> Vec<Trial> {

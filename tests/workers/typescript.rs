@@ -3,6 +3,7 @@
 use crate::NODE;
 use libtest_mimic::Trial;
 use queen_tests::shared_cluster;
+use queen_tests::timing;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,7 +13,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/typesc
 pub fn trials() -> Vec<Trial> {
     let files = std::fs::read_dir(format!("{PACKAGE}/test")).unwrap().map(|file| file.unwrap().file_name());
     let names = files.filter_map(|file| Some(file.to_str()?.strip_suffix(".test.ts")?.to_owned()));
-    names.map(|name| Trial::test(format!("typescript_package::{name}"), move || Ok(run(&name)?))).collect()
+    names.map(|name| timing::trial(format!("typescript_package::{name}"), move || Ok(run(&name)?))).collect()
 }
 
 fn run(name: &str) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use libtest_mimic::Trial;
 use queen_tests::shared_cluster;
+use queen_tests::timing;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,7 +13,7 @@ const TIMERS: &str = "SELECT deliver_at FROM queen.timers ORDER BY 1";
 
 pub fn trials() -> [Trial; 4] {
     let trial = |name: &str, test: fn(&Database)| {
-        Trial::test(name, move || {
+        timing::trial(name, move || {
             test(&Database(shared_cluster().fresh_database_blocking()));
             Ok(())
         })

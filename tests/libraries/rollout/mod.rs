@@ -5,6 +5,7 @@ use crate::{TESTS, url};
 use libtest_mimic::Trial;
 use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::session::Session;
+use queen_tests::timing;
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::Path;
 use std::process::{Child, Command};
@@ -18,7 +19,7 @@ pub fn trials() -> impl Iterator<Item = Trial> {
         ("with_a_killed_canary_beside_the_last_release", release, CURRENT, "KILL"),
     ];
     cases.into_iter().map(|(name, old, new, signal)| {
-        Trial::test(format!("rollout::{name}_the_group_follows_and_no_event_is_ignored"), move || {
+        timing::trial(format!("rollout::{name}_the_group_follows_and_no_event_is_ignored"), move || {
             let source = Path::new(TESTS).join("libraries/rollout/subscriber.py");
             let [old, new] = [old, new].map(|release| Program::build(&source, release));
             tokio::runtime::Runtime::new()?.block_on(roll_out_and_back(&old, &new, signal));
